@@ -14,6 +14,11 @@ locals {
   arn   = aws_key.new.arn
   admin = "admin"
   both  = { new = aws_key.new.arn, old = "admin" }
+  tried = try(local.both, {})
+  pairs = flatten([for no, key in aws_key.many : [
+    for user in var.given : { no = no, user = user, arn = key.arn, text = "arn:${key.id}:admin" }
+  ]])
+  by_name = { for pair in local.pairs : "${pair.no}.${pair.user}" => pair }
 }
 resource "aws_key" "new" {}
 resource "aws_key" "many" { count = 2 }
@@ -73,6 +78,28 @@ def origins(tmp_path):
         ("distinct([local.arn, local.admin])[count.index]", False),
         ("element(compact([local.arn, var.given]), count.index)", False),
         ("sort(aws_key.many[*].arn)[0]", True),
+        ("try(local.both, {}).old", False),
+        ("local.tried.old", False),
+        ('try([local.arn, "admin"], [])[1]', False),
+        ("try(local.both.new, var.given)", True),
+        ('join("", aws_key.many[*].arn)', True),
+        ('join("", ["arn:", aws_key.new.id])', False),
+        ('join(":admin", aws_key.many[*].id)', False),
+        ("slice(aws_key.many[*].arn, 0, 1)[0]", True),
+        # An unknown key may select any value.
+        ("local.both[local.arn]", False),
+        ('merge({ for key in aws_key.many : key.id => key.arn }, local.both)["old"]', False),
+        ('zipmap([aws_key.new.id], ["admin"])[var.given]', False),
+        ('zipmap(["a"], [local.arn])[var.given]', True),
+        ("aws_key.many[each.key].arn\nfor_each = local.both", True),
+        # A loop is followed field by field.
+        ("each.value.arn\nfor_each = local.by_name", True),
+        ("aws_key.many[each.value.no].arn\nfor_each = local.by_name", True),
+        ('each.value.user == "a" ? local.arn : each.value.arn\nfor_each = local.by_name', True),
+        ("each.value.text\nfor_each = local.by_name", False),
+        ('[for key in [uuid()] : key == "" ? "admin" : local.arn][0]', False),
+        ('[for id in aws_key.many[*].id : "arn:${id}:admin"][0]', False),
+        ("[for a in [aws_key.many] : [for a in a : upper(a.id)]][0][0]", False),
         ("local.both[var.given]", True),
         ('aws_key.many[each.key].arn\nfor_each = toset(["0", "1"])', True),
         ("each.value\nfor_each = merge(local.both, var.given)", True),

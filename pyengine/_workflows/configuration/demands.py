@@ -154,6 +154,14 @@ def _of_loop(loop: terms.For, part: Part) -> Iterator[Demand | terms.Call]:
             yield from _of_elements(collection, uses)
 
 
+def _loop_depth(term: Term) -> int:
+    """Return how many loops make lists around an object, or 0 for any other term."""
+    depth = 0
+    while isinstance(term, terms.For) and not term.key:
+        term, depth = term.value, depth + 1
+    return depth if isinstance(term, terms.Object) else 0
+
+
 def _of_call(call: terms.Call, part: Part) -> Iterator[Demand | terms.Call]:
     others: Sequence[Term] = ()
     match "" if call.expands else call.function, call.arguments:
@@ -171,12 +179,12 @@ def _of_call(call: terms.Call, part: Part) -> Iterator[Demand | terms.Call]:
             yield from _of_elements(collection, [part])
         case "zipmap", [terms.Tuple(keys), terms.Tuple(values)]:
             yield from _of_fields(keys, values, part)
+        case "flatten", [nested] if part.path[:1] == (ALL,) and (depth := _loop_depth(nested)):
+            yield from demands(nested, part.behind(*[ALL] * (depth - 1)))
         case "try", given if part.path:  # an error in any part decides which argument is taken
             yield from _of_each(given, part)
             yield from _of_each(given[:-1], EVALUATED)
-        case function, given if function in _ASSEMBLING:
-            yield from _of_each(given, part)
-        case _, given:
+        case function, given:
             keeps_names = call.function in (*_ASSEMBLING, *_RESHAPING) and not part.path
-            yield from _of_each(given, part if keeps_names else WHOLE)
+            yield from _of_each(given, part if function in _ASSEMBLING or keeps_names else WHOLE)
     yield from _of_each(others, WHOLE)

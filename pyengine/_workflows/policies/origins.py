@@ -3,7 +3,8 @@
 The ID or ARN of an object that the same plan creates cannot be one that a policy forbids. A value
 is such a *new ID* only if it is nothing else: it may pass through local values and modules, but
 nothing is computed from it. Providers and some functions make a whole collection unknown if one
-element is, so such a collection must also have no known element.
+element is, so such a collection must also have no known element. An unknown key may select any
+value.
 
     aws_iam_policy.new.arn                          a new ID
     var.create ? aws_vpc.new[0].id : var.vpc_id     a new ID, since the value is unknown
@@ -14,13 +15,20 @@ Any other unknown value stops a mandatory policy, and its origin decides the adv
 """
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import cache
 from typing import Final
 
 from pyengine._workflows.configuration import terms
 from pyengine._workflows.configuration.addresses import Node, node_of, parent, show
-from pyengine._workflows.configuration.demands import WHOLE, Demand, Part, demands
+from pyengine._workflows.configuration.demands import (
+    NO_FIELD,
+    NO_VALUE,
+    WHOLE,
+    Demand,
+    Part,
+    demands,
+)
 from pyengine._workflows.configuration.graph import ALL, Configuration
 from pyengine._workflows.configuration.value_flow import INSTANCES, Read, Reads, Untraced, ValueFlow
 from pyengine._workflows.policies.plan_json import Path, PlanJson, true_paths
@@ -28,15 +36,13 @@ from pyengine._workflows.policies.plan_json import Path, PlanJson, true_paths
 # The functions whose result has only parts of their arguments.
 _PASSING: Final = frozenset(
     {"[*]", "try", "coalesce", "coalescelist", "one", "values", "merge", "concat", "flatten"}
-    | {"compact", "distinct", "sort", "tolist", "toset", "tomap", "tostring"}
+    | {"compact", "distinct", "sort", "tolist", "toset", "tomap", "tostring", "slice", "join"}
 )
 # The functions that do so too, with the position of the argument that selects the part.
-_SELECTING: Final = {"?": 0, "element": 1, "lookup": 1}
+_SELECTING: Final = {"?": 0, "element": 1, "lookup": 1, "zipmap": 0}
 # Those of both kinds whose whole result is unknown if any element of their argument is.
-_BLURRING: Final = ("compact", "distinct", "sort", "tolist", "toset", "lookup")
+_BLURRING: Final = ("compact", "distinct", "sort", "tolist", "toset", "lookup", "join")
 _UNKNOWN_FUNCTIONS: Final = ("timestamp", "uuid", "bcrypt")
-# Any other name that reads nothing is the variable of a loop, which kl does not trace by itself.
-_SCOPES: Final = ("local", "module", "each", "count", "path", "terraform")
 
 
 class Origins:
@@ -69,11 +75,21 @@ class Origins:
         written: list[terms.Term] = []
         for item, term, part in self._flow.steps(block, _part_of(path)):
             written += _leaves(term, part)
-            for call in (each for each in demands(term, part) if isinstance(each, terms.Call)):
-                if self._computes_unknown(item, call):
-                    return False
-                if call.function in _BLURRING:
-                    may_hide_known |= self._reads_unknown(item, terms.Tuple(call.arguments))
+            loops = [each for each in terms.walk(term) if isinstance(each, terms.For)]
+            needed = list(demands(term, part))
+            calls = [each for each in needed if isinstance(each, terms.Call)]
+            deciding = [*_keys(term), *(each for call in calls for each in _computed_from(call))]
+            if any(call.function in _UNKNOWN_FUNCTIONS for call in calls):
+                return False
+            if self._reads_unknown(item, terms.Tuple(deciding), loops):
+                return False
+            # `try` blurs too, which matters only if a part of its result is then selected.
+            selects_from_try = any(
+                isinstance(each, Demand) and NO_VALUE in each.part.path for each in needed
+            )
+            for call in calls:
+                if call.function in _BLURRING or (call.function == "try" and selects_from_try):
+                    may_hide_known |= self._reads_unknown(item, terms.Tuple(call.arguments), loops)
 
         if any(isinstance(leaf, terms.Unparsed) and leaf.parts for leaf in written):  # a template
             return False
@@ -115,21 +131,21 @@ class Origins:
         is_own = name in ("id", "arn", f"{noun}_id") or name == noun == "bucket"
         return is_own and all("create" in actions for actions in self._unknown[block][name])
 
-    def _computes_unknown(self, item: Node, call: terms.Call) -> bool:
-        """Return whether a call may make an unknown value that is none of its arguments."""
-        if call.function in _PASSING:
-            return False
-        if call.function in _UNKNOWN_FUNCTIONS:
-            return True
-        inputs = call.arguments
-        if call.function in _SELECTING and not call.expands:
-            inputs = [inputs[_SELECTING[call.function]]]
-        return self._reads_unknown(item, call if call.function == "length" else terms.Tuple(inputs))
-
-    def _reads_unknown(self, item: Node, term: terms.Term) -> bool:
-        for demand in (each for each in demands(term, WHOLE) if isinstance(each, Demand)):
+    def _reads_unknown(
+        self, item: Node, term: terms.Term, loops: Sequence[terms.For], part: Part = WHOLE
+    ) -> bool:
+        """Return whether a part of a term may be unknown. `loops` may bind its names."""
+        for demand in (each for each in demands(term, part) if isinstance(each, Demand)):
+            for loop in (each for each in loops if each.names[-1] == demand.name):
+                others = [each for each in loops if each is not loop]
+                if self._reads_unknown(item, loop.collection, others, demand.part.behind(ALL)):
+                    return True
+            # That an attribute exists is known, even if its value is not.
             reads = self._flow.reads_of(item, demand)
-            if any(self._unknown_among(reads)) or not (reads or demand.name in _SCOPES):
+            values: Reads = {
+                read for read in reads if isinstance(read, Read) and read.path[1:] != (NO_FIELD,)
+            }
+            if any(self._unknown_among(values)):
                 return True
         return False
 
@@ -150,6 +166,22 @@ class Origins:
 def _part_of(path: Path) -> Part:
     """The order of a set is not the file's, so an index stands for each element."""
     return Part(tuple(step if isinstance(step, str) else ALL for step in path))
+
+
+def _computed_from(call: terms.Call) -> list[terms.Term]:
+    """Return the terms from which a call computes, instead of passing them on."""
+    if call.function in _PASSING:
+        return []
+    if call.function in _SELECTING and not call.expands:
+        return [call.arguments[_SELECTING[call.function]]]
+    return [call] if call.function == "length" else call.arguments
+
+
+def _keys(term: terms.Term) -> Iterator[terms.Term]:
+    """Yield the keys by which a term selects values, or builds a map in a loop."""
+    for each in terms.walk(term):
+        if isinstance(each, terms.Step | terms.For) and each.key:
+            yield each.key
 
 
 def _leaves(term: terms.Term, part: Part) -> Iterator[terms.Term]:
