@@ -113,14 +113,14 @@ def find_outputs(nodes: Sequence[Placed]) -> list[str] | None:
 
 
 def find_types(nodes: Sequence[Placed]) -> set[str]:
-    """Return the constants that a statement compares with a column of resource types."""
+    """Return the constants and LIKE patterns that a statement compares with resource types."""
     scans = find_scans(nodes)
     columns = set(_TYPE_COLUMNS) - defined_names(nodes)
     if any(_is_typed(scan.source) for scan in scans):  # there, type is an attribute
         columns.discard("type")
     found: set[str] = set()
     for node, _ in nodes:
-        if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>"):
+        if isinstance(node, ast.A_Expr) and operator_of(node) in ("=", "<>", "~~"):
             column, values = comparison(node)
         elif isinstance(node, ast.CaseExpr):
             column, values = node.arg, constant_strings([branch.expr for branch in node.args or ()])

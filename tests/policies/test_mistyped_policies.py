@@ -62,6 +62,7 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
         ("type = 'aws_db_instance' and properties ->> 'is_public' = 'true'", "attribute is_public"),
         ("properties ->> 'is_open_to_all' = 'true'", "attribute is_open_to_all"),
         ("type = 'aws_db_instance' and 'is_public.0' = any (unknown_paths)", "attribute is_public"),
+        ("type like 'aws_rdb_%'", "has the type aws_rdb_%"),
         ("type = 'aws_iam_policy_document'", "is a data source"),
         ("type = 'aws_instance' and properties #>> '{root_block_device,iops}' = '1'", "is a list"),
     ],
@@ -69,6 +70,13 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
 def test_a_name_without_a_near_one_is_not_stored(kld, condition, problem):
     assert problem in kld("policy", "add", "rules", "-", sql=POLICY.format(condition))
     assert "rules" not in kld("policy", "list")
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize("pattern", ["aws_sqs_%", "corp\\_%"])
+def test_a_pattern_of_a_schema_or_an_object_is_stored(kld, pattern):
+    policy = POLICY.format(f"type like '{pattern}'")
+    assert "has the type" not in kld("policy", "add", "pattern", "-", sql=policy)
 
 
 @pytest.mark.variant

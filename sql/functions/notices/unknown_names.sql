@@ -2,10 +2,10 @@
 -- is an attribute path that the statement reads, and p_objects has one example of each group of
 -- similar objects. name_notices.sql describes both.
 
--- One warning for each unknown type in p_types. p_has_past: past objects count, too. p_modes: the
--- modes (managed, data) that the statement's views show. They matter because many plural names,
--- such as aws_iam_roles, exist only as data sources. p_visible: only the states with one of these
--- name prefixes count; null for all.
+-- One warning for each type or LIKE pattern in p_types that is unknown. p_has_past: past objects
+-- count, too. p_modes: the modes (managed, data) that the statement's views show. They matter
+-- because many plural names, such as aws_iam_roles, exist only as data sources. p_visible: only the
+-- states with one of these name prefixes count; null for all.
 create or replace function kl_internal.describe_types(
     p_types       text[],
     p_environment text,
@@ -29,6 +29,14 @@ declare
         select known.type
         from kl_internal.type_shapes as known
         where known.type = any (p_types) and known.mode = any (p_modes)
+        except
+        select pattern.text
+        from unnest(p_types) as pattern (text)
+        where pattern.text ~ '[%\\]' and (p_has_past or exists (
+            select
+            from kl_internal.type_shapes as known
+            where known.type like pattern.text and known.mode = any (p_modes)
+        ))
     );
     v_states  uuid[];
     v_used    text[];
@@ -77,6 +85,17 @@ begin
         '; the nearest name is ' || kl_internal.suggest_type(named.type, v_used, p_modes)
     )
     from unnest(v_unknown) as named (type)
+    where named.type !~ '[%\\]' or not exists (
+        select
+        from (
+            select unnest(v_used)
+            union all
+            select cached.type from kl_internal.cached_blocks(null, v_states) as cached
+            union all
+            select planned.type from kl_internal.plan_objects as planned
+        ) as known (type)
+        where known.type like named.type
+    )
     order by named.type;
 end;
 $$;
