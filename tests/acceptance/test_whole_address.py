@@ -78,7 +78,9 @@ def test_the_whole_address_works_again_without_named_slices(shop):
 @pytest.mark.slow
 def test_a_reader_does_not_take_its_default(terraform, shop):
     terraform.write(reader(shop.address, f'try({OUTPUTS}.vpc, "default")'))
-    assert terraform.attempt("plan").exit_code == 1
+    refused = kl(terraform).attempt("plan")
+    assert refused.exit_code == 1
+    assert "different values for an output" in " ".join(refused.err.split())
     terraform.write(reader(f"{shop.address}?slice=net", f"{OUTPUTS}.vpc"))
     assert '"of net"' in kl(terraform)("plan")
 

@@ -10,6 +10,7 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
+from typing import Final
 
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.conflicts.links import Link, warnings
@@ -60,7 +61,10 @@ from pyengine._workflows.planning.skip_reverts import report as skip_report
 from pyengine._workflows.planning.skip_reverts.selection import SkippedReverts
 from pyengine._workflows.planning.undoing import conclude_skipping, judge_reverts, name_default_tags
 from pyengine._workflows.policies.report import Report
+from pyengine._workflows.terraform import errors
 from pyengine._workflows.terraform import flags as terraform_flags
+
+_BAD_REQUEST: Final = re.compile(r"Unexpected\s+HTTP\s+response\s+code\s+400")
 
 
 @dataclass(frozen=True)
@@ -205,6 +209,12 @@ def _report_failure(
         root.reporter.notice(advice)
     if advice := advise_token(root.binary, exc.output or exc.printed):
         root.reporter.notice(advice)
+    if _BAD_REQUEST.search(errors.plain_text(exc.output or exc.printed)):
+        root.reporter.notice(
+            "Terraform hides the reason for status 400. Either a state's address is wrong, or the"
+            " slices of that state have different values for an output, which kl status names;"
+            " then append ?slice= and a slice's name to the address"
+        )
     left_out = skip_report.after_failure(root, request, skipped, exc.output) if skipped else []
     for notice in strategy.failure_notices() + left_out:
         root.reporter.notice(notice)
