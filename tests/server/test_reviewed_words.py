@@ -63,6 +63,14 @@ def test_a_hidden_word_is_bound(planned, form):
         assert paths(planned(form(OLD), form(word), reviewed)) != []
 
 
+def test_a_url_with_a_user_is_hidden_and_bound(planned):
+    url = "clone https://treetop@example.com/a"
+    reviewed = planned(None, url)["values"]
+    assert "treetop" not in json.dumps(reviewed)
+    assert paths(planned(None, url, reviewed)) == []
+    assert paths(planned(None, url.replace("/a", "/b"), reviewed)) == ["a"]
+
+
 def test_a_hidden_word_is_bound_beside_an_unknown_value(planned):
     reviewed = planned(None, [f"join {NEW}", UNKNOWN])["values"]
     assert paths(planned(None, ["first", f"join {NEW}"], reviewed)) == []

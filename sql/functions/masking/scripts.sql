@@ -6,6 +6,7 @@
 --
 -- These masks are guesses, and count as hidden words (plain_value.sql). In an exempt attribute, a
 -- script is judged word by word instead. So it is in a review, whose reader must see what changes.
+-- Judged like that, a URL with a user is one hidden word.
 
 -- Return p_value without its scripts and the users of its URLs. The parameters are those of
 -- plain_part, and the settings are those of plain_value.
@@ -105,7 +106,9 @@ returns text
 language sql immutable parallel safe
 as $$
     select case
-        when kl_internal.is_plain(p_text) then regexp_replace(
+        when kl_internal.is_plain(
+            regexp_replace(p_text collate "C", '(https?://)[^/?#\s"]+@', '\1', 'gi')
+        ) then regexp_replace(
             p_text collate "C", '(https?://)[^/?#\s"]+@', '\1(sensitive value)@', 'gi'
         )
         else regexp_replace(
