@@ -144,7 +144,8 @@ class Client:
         of = {"state": self.state, "actor": self.name}
         name = random.choice(ALL)
         address = f"terraform_data.{name}"
-        run = of | {"apply_id": self.send("POST", f"{path}/apply-runs/begin", of).json()["id"]}
+        repair = of | {"info": {"command": "state edit"}}  # only a repair may write in every slice
+        run = of | {"apply_id": self.send("POST", f"{path}/apply-runs/begin", repair).json()["id"]}
         self.note("hold", scope=[name])
         lease = _LEASE_SECONDS[self.kind]
         want = {
