@@ -4,8 +4,8 @@
 -- A scoped plan of that address locks a temporary slice, which therefore records the address of its
 -- root module. The slice "rest" outlasts the named ones, and does not count.
 --
--- Plans and repairs still work. An apply without a lock reaches the server only after it has changed
--- the cloud, so its state is stored.
+-- Plans and repairs still work. An apply without a lock reaches the server only after it has
+-- changed the cloud, so its state is stored.
 
 -- Return why an apply through p_slice is refused, or null if it is not.
 create or replace function kl_internal.whole_address_refusal(p_state_id uuid, p_slice text)
