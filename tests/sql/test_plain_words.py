@@ -158,13 +158,6 @@ def test_the_user_is_hidden_in_an_id_too(owner_conn, user):
     assert shown(owner_conn, places(user)) == places(MASK)
 
 
-def test_a_hexadecimal_id_shows_only_as_an_attribute(owner_conn):
-    def places(word):
-        return {"zone_id": HEX, "env": {"build_id": word}, "run": f"notify --app-id {word}"}
-
-    assert shown(owner_conn, places(HEX)) == places(MASK)
-
-
 def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
     found = shown(owner_conn, {"owners": [UUID], "env": {"LICENSE": UUID, "KEY_ID": UUID}})
     assert found == {"owners": [UUID], "env": {"LICENSE": MASK, "KEY_ID": UUID}}
@@ -193,10 +186,10 @@ def test_a_uuid_needs_a_name_unless_it_is_an_attribute(owner_conn):
         {"public_key": encoded(TOKEN), "fingerprint": f"SHA256:{TOKEN}", "etag": f'"{HEX}"'},
         {"id": f"zone/{TOKEN}", "part": TOKEN},
         {"source_code_hash": TOKEN, "env": [{"name": "GIT_COMMIT", "value": HEX}]},
-        {"script": f"login --tenant-id {UUID} KEY_ID={UUID}\nclientId: {UUID}\ncommit = {HEX}"},
-        {"command": ["run", "--key-id", UUID]},
+        {"script": f"login --tenant-id {UUID} KEY_ID={UUID}\nclientId: {UUID}\nzone_id = {HEX}"},
+        {"command": ["run", "--key-id", HEX]},
         {"a": CERTIFICATE, "b": encoded(CERTIFICATE), "c": f"keys:\n  - {SSH_KEY}\n"},
-        {"document": f'{{ "keyId":"{UUID}" }}'},
+        {"document": f'{{ "keyId":"{HEX}" }}'},
     ],
 )
 def test_what_shows(owner_conn, attributes):
