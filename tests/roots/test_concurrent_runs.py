@@ -91,9 +91,9 @@ def test_a_scoped_lock_is_named_with_its_run(repository, app):
         refused = app.attempt("apply", "-auto-approve")
         finish()
     assert re.search(r"warning: run \S+ of \S+ began .* has not finished", planned.err)
-    (command,) = re.findall(r"kl unlock \S+ \S+", planned.err)
     assert "has not finished" in (repository.top / "app/plan.md").read_text()
-    assert command in refused.err
+    assert "Wait for that run" in refused.err
+    assert "kl unlock" not in planned.err + refused.err
 
 
 def test_the_lock_of_a_killed_run(repository, app, backend):
@@ -101,6 +101,11 @@ def test_the_lock_of_a_killed_run(repository, app, backend):
     state = f"{repository.prefix}/app"
     backend.server.call("lock_state", state=state, lock_info=lock_info(LOCK))
     command = f"kl unlock {state} {LOCK}"
+    backend.server.rows(
+        "update kl_internal.reservations set created_at = created_at - interval '11 min'"
+        " where state_id = %(state_id)s returning 1",
+        state_id=backend.server.call("state_id", state=state),
+    )
 
     skipped = repository.plan("-summary ../plan.md")
     assert not skipped.planned

@@ -157,6 +157,13 @@ def test_the_lock_of_a_plan_is_routine_only_at_first(backend):
     assert [run["is_routine"] for run in unfinished(backend)] == [False]
 
 
+def test_a_run_seems_dead_after_ten_minutes(backend):
+    backend.lock(lock_info("apply")).raise_for_status()
+    assert [run["seems_dead"] for run in unfinished(backend)] == [False]
+    let_pass(backend, "11 min")
+    assert [run["seems_dead"] for run in unfinished(backend)] == [True]
+
+
 def test_a_slice_has_only_the_runs_that_concern_it(backend):
     backend.slice("b", B)
     backend.slice("a", A).lock(lock_info("of-a")).raise_for_status()

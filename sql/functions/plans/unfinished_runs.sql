@@ -36,9 +36,10 @@ comment on function kl.unfinished_runs(text[], text[]) is
 given order.
 
 All states must be in one environment. p_slices: a slice for each state, or "" for the whole state.
-runs: [{"actor", "apply_id", "lock_id", "age_seconds", "is_routine", "reason"}]. apply_id: null for
-plain Terraform. lock_id: null if the run holds no lock; such a run is listed until a later kl apply
-succeeds, for at most a week. reason: not null for a lock of kl lock, which belongs to no run.
+runs: [{"actor", "apply_id", "lock_id", "age_seconds", "is_routine", "reason", "seems_dead"}].
+apply_id: null for plain Terraform. lock_id: null if the run holds no lock; such a run is listed
+until a later kl apply succeeds, for at most a week. reason: not null for a lock of kl lock, which
+belongs to no run. seems_dead: the run has a lock, and has saved nothing for 10 minutes.
 is_routine: the lock has a reason, or it does not belong to an apply and is under 10 minutes old.
 Raises: KL001, KL002, KL101, KL102, KL205, KL206, KL310.
 Tags: private.';
@@ -52,7 +53,8 @@ create or replace function kl_internal.unfinished_runs_of(
     p_sees_all boolean
 )
 returns table (
-    actor text, apply_id uuid, lock_id text, age_seconds bigint, is_routine boolean, reason text
+    actor text, apply_id uuid, lock_id text, age_seconds bigint, is_routine boolean, reason text,
+    seems_dead boolean
 )
 language sql stable
 set search_path = pg_catalog, pg_temp
@@ -77,13 +79,15 @@ as $$
             held.info ->> 'Operation' is distinct from 'OperationTypeApply'
             and held.created_at > now() - interval '10 min'
         ),
-        held.reason
+        held.reason, kl_internal.seems_dead(p_state_id, held.holder, run.id)
     from locks as held
     left join open_runs as run on run.lock_id = held.holder
     where p_slice in ('', held.slice)
         or (p_sees_all and held.writes && (kl_internal.find_slice(p_state_id, p_slice)).writes)
     union all
-    select run.actor, run.id, null, extract(epoch from now() - run.started_at)::bigint, false, null
+    select
+        run.actor, run.id, null, extract(epoch from now() - run.started_at)::bigint, false, null,
+        false
     from open_runs as run
     where p_slice in ('', run.slice) and run.started_at > now() - interval '7 days'
         -- Skip a run that was going to lock (who is set) but never did: it has changed nothing.

@@ -1,7 +1,8 @@
 """Name the runs of a state that have not ended, and the commands that release their locks.
 
-Only the user can know whether such a run is alive. The rule for which runs count is in
-sql/functions/plans/unfinished_runs.sql.
+Only the user can know whether such a run is alive. Releasing the lock of a live one loses its
+changes, so only `kl recover` prints that command before the run seems dead. The rule for which runs
+count is in sql/functions/plans/unfinished_runs.sql.
 """
 
 import shlex
@@ -39,13 +40,13 @@ def warn_of_unfinished(state_name: str, runs: Iterable[UnfinishedRun]) -> list[s
             " the state may lack some of its changes"
         )
         if run["lock_id"]:
-            text += f"; it holds a lock. {_advise_unlock(state_name, run)}"
+            text += f"; it holds a lock. {_advise(state_name, run)}"
         warnings.append(as_warning(text))
     return warnings
 
 
 def name_blocking_lock(state: StateClient, output: bytes) -> str | None:
-    """Say how to release the lock, if Terraform's `output` says that it has failed because of one.
+    """Name the holder and the way on, if Terraform's `output` says that a lock has stopped it.
 
     Colleagues may hold other locks of the state, which the user must not be told to release.
     """
@@ -54,7 +55,7 @@ def name_blocking_lock(state: StateClient, output: bytes) -> str | None:
     for run in read_unfinished(state):
         if run["lock_id"] and run["lock_id"].encode() in output:
             holder = f"{run['actor']} has held the lock for {age(run['age_seconds'])}"
-            return f"{holder}. {_advise_unlock(state.name, run)}"
+            return f"{holder}. {_advise(state.name, run)}"
     return None
 
 
@@ -76,8 +77,14 @@ def _fetch_unfinished(state: StateClient) -> list[UnfinishedRun]:
     return list(row["runs"])
 
 
+def _advise(state_name: str, run: UnfinishedRun) -> str:
+    if run["seems_dead"] or run["reason"]:
+        return _advise_unlock(state_name, run)
+    return "Wait for that run. If it saves nothing for 10 minutes, kl says how to release its lock"
+
+
 def _advise_unlock(state_name: str, run: UnfinishedRun) -> str:
-    if reason := run.get("reason"):
+    if reason := run["reason"]:
         return f"It was taken with kl lock: {cell(reason)}"
     command = shlex.join(["kl", "unlock", state_name, run["lock_id"]])
     return f"If that run was killed, run: {command}"
