@@ -1099,6 +1099,9 @@ create table kl_internal.slices (
     -- For a temporary slice, the permanent slice in the address of the root module that has made
     -- the plan. It is '' for the whole state. See functions/slices/whole_address.sql.
     root_slice         text not null default '',
+    -- The turns that each resource type of a plan has caused, as {TYPE: paths}. A wait names the
+    -- types whose turns conflict. See functions/locks/turns.sql.
+    turns_by_type      jsonb,
     constraint slices_pkey primary key (state_id, name),
     constraint slices_state_id_fkey foreign key (state_id) references kl_internal.states(id) on
         delete cascade

@@ -183,7 +183,7 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == [
         {
             "family": "provider vault",
-            "types": [],
+            "types": [MEMBERS],
             "actor": "ann",
             "apply_id": None,
             "lock_id": "ann",
@@ -195,6 +195,15 @@ def test_a_turn_has_the_queue_and_the_release_of_its_lock(backend):
     assert "is ahead in the queue" in lock(backend, "carol")
     assert lock(backend, "bob") is None
     assert backend.server.call("turn_holders", state=backend.name, slice="bob") == []
+
+
+def test_a_wait_names_only_the_types_whose_turns_conflict(backend):
+    plan(backend, "ann", member("g1"), member("g2", "vault_group_alias"))
+    assert lock(backend, "ann") is None
+    plan(backend, "bob", update("g1"), update("p1", "vault_policy"))
+    assert lock(backend, "bob").endswith(HOLDS)
+    (holder,) = call(backend.slice("bob"), "turn_holders")
+    assert holder["types"] == [MEMBERS, "vault_identity_group"]
 
 
 def test_a_holder_seems_dead_after_ten_minutes_without_a_save(backend):

@@ -17,8 +17,8 @@ as $$
 declare
     v_state kl_internal.states%rowtype := kl_internal.lock_state_row(p_state, p_create => true);
     v_paths constant kl_internal.slice_paths := kl_internal.lock_paths(v_state.id, p_slice);
-    v_names kl_internal.planned_name[];
     v_turns kl_internal.paths;
+    v_by_type jsonb;
 begin
     if (json_typeof(p_types), json_typeof(p_names), json_typeof(p_updates))
         is distinct from ('array', 'array', 'array')
@@ -26,22 +26,43 @@ begin
         raise exception using
             errcode = 'KL001', detail = '{}', message = 'types, names and updates must be arrays';
     end if;
-    v_names := array(
-        select given from json_populate_recordset(null::kl_internal.planned_name, p_names) as given
-    );
-    v_turns := kl_internal.turns_of_types(array(
-            select given
-            from json_populate_recordset(null::kl_internal.changed_type, p_types) as given
-        ))
-        + kl_internal.turns_of_names(v_names, p_slice)
-        + kl_internal.turns_of_updates(array(
-            select given
-            from json_populate_recordset(null::kl_internal.planned_name, p_updates) as given
-        ), p_slice)
-        + kl_internal.turns_of_new_parents(v_state.id, v_names, v_paths.writes + v_paths.reads);
+    with types as (
+        select given.type, array_agg(given) as rows
+        from json_populate_recordset(null::kl_internal.changed_type, p_types) as given
+        group by given.type
+    ),
+    names as (
+        select given.type, array_agg(given) as rows
+        from json_populate_recordset(null::kl_internal.planned_name, p_names) as given
+        group by given.type
+    ),
+    updates as (
+        select given.type, array_agg(given) as rows
+        from json_populate_recordset(null::kl_internal.planned_name, p_updates) as given
+        group by given.type
+    ),
+    needed as materialized (
+        select
+            type,
+            kl_internal.turns_of_types(types.rows)
+                + kl_internal.turns_of_names(names.rows, p_slice)
+                + kl_internal.turns_of_updates(updates.rows, p_slice)
+                + kl_internal.turns_of_new_parents(
+                    v_state.id, names.rows, v_paths.writes + v_paths.reads
+                ) as turns
+        from types
+        full join names using (type)
+        full join updates using (type)
+    )
+    select
+        coalesce(range_agg(needed.turns), '{}'),
+        jsonb_object_agg(needed.type, needed.turns) filter (where needed.type is not null)
+    into v_turns, v_by_type
+    from needed
+    where needed.turns <> '{}';
 
     update kl_internal.slices as slice
-    set turns = v_turns
+    set turns = v_turns, turns_by_type = v_by_type
     where slice.state_id = v_state.id and slice.name = p_slice and not slice.permanent;
     if not found then
         raise exception using
