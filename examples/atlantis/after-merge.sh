@@ -8,6 +8,8 @@ set -euo pipefail
 
 scripts=$(cd "$(dirname "$0")" && pwd)
 top=$PWD
+notices=$(mktemp)
+trap 'rm -f "$notices"' EXIT
 
 # A cancelled job signals only this shell. Terraform needs the signal, and time to release its lock.
 run() {
@@ -23,7 +25,12 @@ renew_cached_results() {
     fi
     # The work of open pull requests is left out, because undoing it could violate a policy or
     # prevent_destroy, and so fail the plan.
-    run kl plan -changed -refresh -skip-reverts -allow-removed -input=false -lock-timeout=10m "$@"
+    local status=0
+    run kl plan -changed -refresh -skip-reverts -allow-removed -input=false -lock-timeout=10m "$@" \
+        2>"$notices" || status=$?
+    # Nobody applies this plan, and apply-merged.sh names any stop that matters.
+    sed '/^kl: kl apply would stop: /d' "$notices" >&2
+    return $status
 }
 
 directories=$(kl plan -recursive -list -json "$@" | jq -r '.[].directory')

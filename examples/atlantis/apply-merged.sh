@@ -71,7 +71,9 @@ print_arguments() {
 
 # The first plan is not saved, because -out refuses a plan that has only reverts of open pull requests.
 status=0
-plan "$@" -detailed-exitcode >"$scratch/log" || status=$?
+plan "$@" -detailed-exitcode >"$scratch/log" 2>"$scratch/notices" || status=$?
+# This job applies no empty plan, so that stop does not concern it.
+sed '/^kl: kl apply would stop: nothing is left to apply/d' "$scratch/notices" >&2
 if [ $status = 0 ]; then
     echo 'The default branch has nothing to apply, apart from what kl has named as left out.'
     exit 0

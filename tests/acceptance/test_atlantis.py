@@ -58,6 +58,7 @@ def test_the_default_branch_spares_a_pull_request_until_it_is_taken_back(team):
     merged.merge()
     printed = apply_merged(team)
     assert '["first"], which would revert the work of carol in pull request 1' in printed
+    assert "would stop" not in printed
     team.main.follow(printed, "pull request 1")
     apply_merged(team)
     assert "No changes" in team.main.terraform("plan")
