@@ -61,9 +61,10 @@ R "user" { for_each = toset(concat(yamldecode(file("a.yml")), yamldecode(file("b
 R "other" {}
 """
 DOMAIN = """
-R "site" { input = { domain = "old.test", owner = "web-team" } }
+R "site" { input = { domain = "old.test", port = 5432, owner = "web-team" } }
 """
-MONITOR = ("monitor.tf", "", 'R "monitor" { input = "https://${T.site.output.domain}/up" }')
+URL = '"${upper(T.site.output.domain)}:${T.site.output.port}"'
+MONITOR = ("monitor.tf", "", f'R "monitor" {{ input = {URL} }}')
 NEW_BUCKET = ("cfg.yml", "", "  c: small")
 PRIVATE = ("cfg.yml", "public", "private")
 SAVE = "plan -changed -skip-reverts -out=plan.log"
@@ -157,9 +158,14 @@ def test_a_new_call_waits_for_the_blocks_of_its_module(folder, backend, edit):
     team.assert_applied()
 
 
-def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend):
-    team, ann, bob = open_both(folder, backend, MONITOR, ("main.tf", "old.", "new."), DOMAIN)
+@pytest.mark.parametrize(
+    "edit", [("5432", "6543"), pytest.param(("old.", "new."), marks=pytest.mark.costly)]
+)
+def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend, edit):
+    team, ann, bob = open_both(folder, backend, MONITOR, ("main.tf", *edit), DOMAIN)
+    bob.kl(SAVE)
     ann.kl(SKIP)
+    assert "has changed terraform_data.monitor" in bob.kl("apply plan.log", 1)
     assert "may need that of terraform_data.monitor" in bob.kl(SKIP, 1)
     wait_for_the_merge(team, ann, bob)
 

@@ -111,12 +111,27 @@ def test_a_child_makes_only_the_scoped_plans_of_its_parent_stale(backend):
 
 
 def test_a_dependent_of_another_updated_block_is_no_child(backend):
-    parents = [resource(name, instance({"id": f"{name}-1"}), type="t") for name in ("role", "user")]
+    parents = [
+        resource(name, instance({"id": f"{name}-1"}, index_key="a"), type="t")
+        for name in ("role", "user")
+    ]
     backend.post(state(2, *parents)).raise_for_status()
     plan = create_plan(backend, "both", "t.role", "t.user")
     grant = resource("grant", instance({"note": "role-1"}, dependencies=["t.user"]), type="t")
     backend.post(state(3, *parents, grant)).raise_for_status()
     assert not apply_is_stale(plan)
+
+
+@pytest.mark.parametrize("is_new", [True, False])
+def test_a_new_dependent_of_an_object_without_a_key_needs_no_identifier(backend, is_new):
+    def app(url):
+        return resource("app", instance({"url": url}, dependencies=["t.db"]), type="t")
+
+    database = resource("db", instance({"id": "db-1"}), type="t")
+    backend.post(state(2, database, *([] if is_new else [app("old")]))).raise_for_status()
+    plan = create_plan(backend, "db", "t.db")
+    backend.post(state(3, database, app("new"))).raise_for_status()
+    assert apply_is_stale(plan) == is_new
 
 
 def test_an_object_that_does_not_depend_on_the_block_is_no_child(backend):
