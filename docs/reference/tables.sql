@@ -557,6 +557,15 @@ create table kl_internal.listings (
         'incomplete']))
 );
 
+-- The account and region that the objects of a provider configuration agree on. Only a cache.
+create table kl_internal.location_cache (
+    state_id  uuid not null,
+    provider  text not null,
+    account   text,
+    region    text,
+    constraint location_cache_pkey primary key (state_id, provider)
+);
+
 -- By how much a version changed the number of objects that visibly name an account or a region.
 -- Only a cache, which is filled and invalidated with change_index.
 create table kl_internal.location_counts (
@@ -598,6 +607,17 @@ create table kl_internal.moves (
         delete cascade
 );
 create index moves_from_idx on kl_internal.moves (state_id, hashtext(from_address));
+
+-- The rows of kl.name_references. Only a cache.
+create table kl_internal.name_link_cache (
+    state_id      uuid not null,
+    address       text not null,
+    attribute     text not null,
+    used_address  text not null,
+    used_type     text not null,
+    identifier    text not null
+);
+create index name_link_cache_state_idx on kl_internal.name_link_cache (state_id);
 
 -- The tolerated fields that a webhook has named. See functions/drift/drift_news.sql.
 create table kl_internal.named_fields (
@@ -1345,6 +1365,13 @@ create index states_origin_idx on kl_internal.states using hash (origin);
 create index states_prefix_idx on kl_internal.states (environment_id, name collate "C");
 create index states_pruned_idx on kl_internal.states (id) where pruned_versions <>
         '{}'::int8multirange;
+
+-- The states whose rows in location_cache and name_link_cache are outdated, besides those in
+-- cache_backlog: see functions/cache/summarize_state.sql.
+create table kl_internal.summary_backlog (
+    state_id  uuid not null,
+    constraint summary_backlog_pkey primary key (state_id)
+);
 
 -- An access token. Only its hash is stored.
 create table kl_internal.tokens (

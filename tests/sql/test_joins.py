@@ -132,10 +132,10 @@ async def _nested_loops_for(database, query):
     return setting
 
 
-def test_only_the_inventory_of_one_state_keeps_its_nested_loops(newest_cluster):
-    """Without them, a query about one state would read the objects of all states."""
-    of_all = "select region from kl.inventory"
-    of_one = f"{of_all} where state_name = 's0'"
+def test_only_a_join_of_views_loses_its_nested_loops(newest_cluster):
+    """Without them, a query about one state or object would read the objects of all states."""
+    of_one = "select region from kl.inventory where state_name = 's0'"
+    of_id = "select region from kl.inventory where resource_id = '0-0-0'"
     with newest_cluster.clone() as database:
         put(database, "s0", state(1, _block(0, 0)))
         with database.connect("postgres") as conn:
@@ -147,4 +147,5 @@ def test_only_the_inventory_of_one_state_keeps_its_nested_loops(newest_cluster):
             )
             settle(conn)
         assert asyncio.run(_nested_loops_for(database, of_one)) == "on"
-        assert asyncio.run(_nested_loops_for(database, of_all)) == "off"
+        assert asyncio.run(_nested_loops_for(database, of_id)) == "on"
+        assert asyncio.run(_nested_loops_for(database, JOINS["inventory"])) == "off"

@@ -77,6 +77,7 @@ def settle(conn: Connection) -> None:
         "select from kl_internal.cache_backlog"
         " union all select from kl_internal.identifier_cache where identifier is null"
         " union all select from kl_internal.change_backlog"
+        " union all select from kl_internal.summarizable_states"
     )
 
     def is_indexed():

@@ -79,7 +79,8 @@ create or replace function kl_internal.path_address(p_path text)
 returns text
 language sql immutable parallel safe
 as $$
-    select pg_catalog.translate(p_path, E'\x01\x02', '[.');
+    -- This is several times faster than translate.
+    select pg_catalog.replace(pg_catalog.replace(p_path, E'\x01', '['), E'\x02', '.');
 $$;
 
 -- An address with each character outside ASCII as an escape, for comparisons only. Whether a recent

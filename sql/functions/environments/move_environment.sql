@@ -17,6 +17,7 @@ select
     ) as columns,
     c.relname in (
         'resource_cache', 'identifier_cache', 'cache_backlog',
+        'location_cache', 'name_link_cache', 'summary_backlog',
         'change_index', 'location_counts', 'change_backlog', 'claims', 'claim_backlog'
     ) as is_cache
 from pg_class as c

@@ -18,6 +18,8 @@ begin
         return query
         select d.* from kl_internal.damaged_cache(v_state) as d
         union all
+        select d.* from kl_internal.damaged_summary(v_state) as d
+        union all
         select d.* from kl_internal.damaged_flags(v_state) as d;
     end if;
 end;

@@ -21,21 +21,40 @@ as $$
     );
 $$;
 
--- The current agreed account and region of each provider configuration. Each is null unless the
--- configuration's objects name exactly one.
-create or replace view kl_internal.agreed_locations as
-select
-    named.state_id, named.state_name, named.provider,
-    case when min(named.account) = max(named.account) then min(named.account) end as account,
-    case when min(named.region) = max(named.region) then min(named.region) end as region
-from (
+-- The current agreed account and region of each provider configuration of a state. Each is null
+-- unless the configuration's objects name exactly one. location_cache stores the result.
+create or replace function kl_internal.agreed_locations(p_state_id uuid)
+returns table (provider text, account text, region text)
+language plpgsql stable rows 1
+security definer  -- analysts call it through views
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return query
     select
-        object.state_id, object.state_name, object.provider, object.account,
-        nullif(object.region, 'global') as region
-    from kl_internal.current_resources as object
-    where object.account is not null or object.region is not null
-) as named
-group by named.state_id, named.state_name, named.provider
+        named.provider,
+        case when min(named.account) = max(named.account) then min(named.account) end,
+        case when min(named.region) = max(named.region) then min(named.region) end
+    from (
+        select distinct object.provider, object.account, nullif(object.region, 'global') as region
+        from kl_internal.current_resources as object
+        where object.state_id = p_state_id
+    ) as named
+    where kl_internal.indexable(named.provider) is not null
+    group by named.provider;
+end;
+$$;
+
+-- The rows that replace those of location_cache while a state's summary is outdated. Each group has
+-- one row. The grouping proves that to the planner, which can then remove an unused join.
+create or replace view kl_internal.uncached_locations as
+select
+    state.id as state_id, state.name as state_name, agreed.provider, min(agreed.account) as account,
+    min(agreed.region) as region
+from kl_internal.unsummarized_states as state
+cross join lateral kl_internal.agreed_locations(state.id) as agreed
+group by state.id, state.name, agreed.provider
 order by count(*);  -- a sort materializes the rows, so a nested loop does not recompute them
 
 -- The history of the agreed account and region: one row for each range of versions in which both

@@ -33,25 +33,30 @@ select
     kl_internal.is_age_known(link.first_seen_at, link.is_found, version.follows_unknown)
         as age_known
 from kl_internal.current_resources as object
--- The planner removes each of these three joins if the query reads none of its columns.
-left join kl_internal.agreed_locations as agreed
-    on agreed.state_id = object.state_id and agreed.provider = object.provider
-    and agreed.state_name = object.state_name  -- lets the planner push down a name filter
+-- The planner removes each of these four joins if the query reads none of its columns.
+left join kl_internal.location_cache as cached
+    on cached.state_id = object.state_id and cached.provider = object.provider
+left join kl_internal.uncached_locations as uncached
+    on uncached.state_id = object.state_id and uncached.provider = object.provider
+    and uncached.state_name = object.state_name  -- lets the planner push down a name filter
 left join kl_internal.predecessors as link
     on link.state_id = object.state_id and link.id = object.id
 left join kl_internal.changing_versions as version
     on version.state_id = object.state_id and version.version_no = object.opened_no
 -- Infer the account and region from the other objects of the provider configuration, if
--- shares_location allows that. The test is here, and not in the join with agreed_locations: as a
--- join condition, it would make every query mask the IDs of the objects that are not in
--- kl_internal.resource_cache.
+-- shares_location allows that. The test is here, and not in the joins: as a join condition, it
+-- would make every query mask the IDs of the objects that are not in kl_internal.resource_cache.
 cross join lateral (
     select
-        case when kl_internal.shares_location(object.type, object.resource_id)
-            then agreed.account
+        case
+            when not kl_internal.shares_location(object.type, object.resource_id) then null
+            when uncached.state_id is null then cached.account
+            else uncached.account
         end as account,
-        case when kl_internal.shares_location(object.type, object.resource_id)
-            then agreed.region
+        case
+            when not kl_internal.shares_location(object.type, object.resource_id) then null
+            when uncached.state_id is null then cached.region
+            else uncached.region
         end as region
 ) as inferred
 where object.mode = 'managed';

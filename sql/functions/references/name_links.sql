@@ -3,14 +3,26 @@
 create or replace view kl.name_references
 with (security_barrier)
 as
-select link.* from kl_internal.name_links() as link;
+select
+    link.state_id, link.state_name, link.address, link.attribute, link.state_id as used_state_id,
+    link.state_name as used_state_name, link.used_address, link.used_type, link.identifier
+from (
+    select state.name as state_name, stored.*
+    from kl_internal.clear_states as state
+    join kl_internal.name_link_cache as stored on stored.state_id = state.id
+    where state.id not in (select * from kl_internal.outdated_summaries())
+    union all
+    select state.name, state.id, found.*
+    from kl_internal.unsummarized_states as state
+    cross join lateral kl_internal.name_links(state.id) as found
+) as link;
 
 comment on view kl.name_references is
 'The rows of kl.resource_references that match by a bare name, and not by a unique identifier.';
 
--- Return the references by name that are in this database. An argument refers to another object
--- of the same state and provider configuration if its value equals that object's id or name, and
--- the argument's name contains the last word of that object's type:
+-- Return a state's references by name, which name_link_cache stores. An argument refers to another
+-- object of the same provider configuration if its value equals that object's id or name, and the
+-- argument's name contains the last word of that object's type:
 --
 --     argument              value    object with that name
 --     bucket                shop     aws_s3_bucket.files        a reference
@@ -29,38 +41,31 @@ comment on view kl.name_references is
 --
 -- Names repeat across accounts, so kl.object_users, whose result can stop an apply, does not use
 -- these links.
-create or replace function kl_internal.name_links()
-returns table (
-    state_id uuid, state_name text, address text, attribute text,
-    used_state_id uuid, used_state_name text, used_address text, used_type text, identifier text
-)
-language plpgsql stable rows 1000 security definer
+create or replace function kl_internal.name_links(p_state_id uuid)
+returns table (address text, attribute text, used_address text, used_type text, identifier text)
+language plpgsql stable rows 100 security definer
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = off  -- the planner expects few names, and would compare all pairs
 set enable_mergejoin = off  -- a merge join would sort every string with its object
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return query
-    with managed as materialized (
+    with objects as materialized (select * from kl_internal.nameable_objects(p_state_id)),
+    managed as materialized (
         select
-            object.state_id, object.provider, object.resource_id, object.address, object.type,
-            object.attributes -> 'name' as name
-        from kl_internal.current_resources as object
-        where object.mode = 'managed' and object.deposed is null
+            object.provider, object.resource_id, object.has_unique_id, object.address, object.type,
+            object.name
+        from objects as object
+        where object.mode = 'managed'
     ),
     -- Collect the strings by which each object can be named: its id, unless that is a constant or a
     -- globally unique ID, and its attribute "name".
     names as (
         select object.*, object.resource_id as value
         from managed as object
-        where not kl_internal.has_constant_id(object.type)
+        where not kl_internal.has_constant_id(object.type) and not object.has_unique_id
             and object.resource_id not ilike '/subscriptions/%'
-            and not exists (
-                select
-                from kl.resource_identifiers as known
-                where (known.state_id, known.address) = (object.state_id, object.address)
-                    and known.attribute = 'id' and known.identifier = object.resource_id collate "C"
-            )
         union all
         select object.*, object.name #>> '{}'
         from managed as object
@@ -69,7 +74,7 @@ begin
     ),
     named as materialized (
         select
-            object.state_id, object.provider, object.resource_id, object.address, object.type,
+            object.provider, object.resource_id, object.address, object.type,
             object.value, string_to_array(object.type, '_') as words,
             -- The type's last word without a final "y", so that "policy" also matches "policies".
             rtrim(split_part(object.type, '_', -1), 'y') as stem
@@ -81,18 +86,17 @@ begin
     -- if several objects have that name.
     searched as (
         select
-            named.state_id, named.provider, named.value, named.stem,
+            named.provider, named.value, named.stem,
             case when count(*) = 1 then min(named.address) end as only_address
         from named
-        group by named.state_id, named.provider, named.value, named.stem
+        group by named.provider, named.value, named.stem
     ),
     -- find_arguments is slow, so first select the objects whose attributes contain both another
     -- object's name and the last word of that object's type.
     candidates as materialized (
         select
-            object.state_id, object.state_name, object.provider, object.address, object.mode,
-            object.type, object.resource_id, (array_agg(object.attributes))[1] as attributes,
-            jsonb_agg(object.value) as names
+            object.provider, object.address, object.mode, object.type, object.resource_id,
+            (array_agg(object.attributes))[1] as attributes, jsonb_agg(object.value) as names
         from (
             select object.*, jsonb_path_query(
                 case jsonb_typeof(object.attributes)
@@ -102,32 +106,17 @@ begin
                 -- fastest test.
                 'strict $.** ? (@ > "")'
             ) #>> '{}' as value
-            from (
-                select
-                    stored.state_id, stored.state_name, stored.provider, stored.address,
-                    stored.mode, stored.type, stored.resource_id,
-                    -- A hidden word can be a name. Only names that show elsewhere are returned.
-                    case
-                        when stored.hidden_words is null then stored.attributes
-                        else kl_internal.attributes_with_words(stored.state_id, stored.id)
-                    end as attributes
-                from kl_internal.current_resources as stored
-                where stored.deposed is null
-                offset 0  -- computes the attributes once
-            ) as object
+            from objects as object
         ) as object
-        join searched
-            on (searched.state_id, searched.provider, searched.value)
-                = (object.state_id, object.provider, object.value)
+        join searched on (searched.provider, searched.value) = (object.provider, object.value)
             and searched.only_address is distinct from object.address
             and strpos(lower(object.attributes::text collate "C"), searched.stem) > 0
-        group by 1, 2, 3, 4, 5, 6, 7
+        group by 1, 2, 3, 4, 5
     ),
     arguments as materialized (
         select
-            object.state_id, object.state_name, object.provider, object.address, object.mode,
-            object.type, object.resource_id, string.path, string.value,
-            kl_internal.words_of(string.name) as words
+            object.provider, object.address, object.mode, object.type, object.resource_id,
+            string.path, string.value, kl_internal.words_of(string.name) as words
         from candidates as object
         cross join lateral kl_internal.find_arguments(object.type, object.attributes, object.names)
             as string
@@ -136,8 +125,8 @@ begin
     ),
     ranked as (
         select
-            argument.state_id, argument.state_name, argument.address, argument.path,
-            named.address as used_address, named.type as used_type, named.value,
+            argument.address, argument.path, named.address as used_address,
+            named.type as used_type, named.value,
             min(named.resource_id) over namesakes <> max(named.resource_id) over namesakes
                 as is_ambiguous,
             -- is_itself: the match is the referring object, or the same cloud object at another
@@ -145,40 +134,54 @@ begin
             (argument.mode, argument.type, argument.resource_id)
                 is not distinct from ('managed', named.type, named.resource_id) as is_itself,
             rank() over (
-                partition by argument.state_id, argument.address, argument.path
+                partition by argument.address, argument.path
                 order by
                     kl_internal.count_shared(named.words, argument.words) desc,
                     kl_internal.count_shared(named.words, string_to_array(argument.type, '_')) desc
             ) as rank
         from arguments as argument
-        join named
-            on (named.state_id, named.provider, named.value)
-                = (argument.state_id, argument.provider, argument.value)
+        join named on (named.provider, named.value) = (argument.provider, argument.value)
         where named.words[cardinality(named.words)] = any (argument.words)
-        window namesakes as (
-            partition by argument.state_id, argument.address, argument.path, named.type
-        )
+        window namesakes as (partition by argument.address, argument.path, named.type)
     )
-    select
-        link.state_id, link.state_name, link.address, link.path, link.state_id, link.state_name,
-        link.used_address, link.used_type, link.value
+    select link.address, link.path, link.used_address, link.used_type, link.value
     from ranked as link
     where link.rank = 1 and not link.is_itself and link.is_ambiguous is not true;
 end;
 $$;
 
--- The column with_words of kl_internal.contents for one object. As a subquery of name_links, which
--- turns nested loops off, it would read all blocks of the state for each object.
-create or replace function kl_internal.attributes_with_words(p_state_id uuid, p_id bigint)
-returns jsonb
+-- The objects of a state that can have or contain a name. A hidden word can be a name, so
+-- attributes has those words. The column name does not, so name_links returns only names that show
+-- elsewhere. has_unique_id: its id is an identifier. This is a function of its own, because without
+-- nested loops it would read all states.
+create or replace function kl_internal.nameable_objects(p_state_id uuid)
+returns table (
+    provider text, address text, mode text, type text, resource_id text, has_unique_id boolean,
+    name jsonb, attributes jsonb
+)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller turns it off
 set enable_seqscan = off  -- the table grows
-set plan_cache_mode = force_generic_plan  -- plan once
 as $$
+declare
+    -- The keys are a set that needs no join, for which the planner might compare all pairs.
+    v_unique_ids constant jsonb := (
+        select coalesce(jsonb_object_agg(known.address || ' ' || known.identifier, true), '{}')
+        from kl_internal.local_identifiers as known
+        where known.state_id = p_state_id and known.attribute = 'id'
+    );
 begin
-    return (select content.with_words from kl_internal.content_of(p_state_id, p_id) as content);
+    return query
+    select
+        object.provider, object.address, object.mode, object.type, object.resource_id,
+        v_unique_ids ? (object.address || ' ' || object.resource_id),
+        object.attributes -> 'name',
+        case when object.hidden_words is null then object.attributes else (
+            select content.with_words from kl_internal.content_of(p_state_id, object.id) as content
+        ) end
+    from kl_internal.current_resources as object
+    where object.state_id = p_state_id and object.deposed is null;
 end;
 $$;
 

@@ -4,6 +4,23 @@
 create or replace view kl.resource_identifiers
 with (security_barrier)
 as
+select found.* from kl_internal.local_identifiers as found;
+
+comment on view kl.resource_identifiers is
+'One row for each ID, ARN or resource path in the attributes of a resource, even if no state manages
+the object that it identifies.
+
+Masked values, deposed objects and terraform_remote_state are left out.';
+comment on column kl.resource_identifiers.identifier is
+'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/. An
+identifier in a hidden word appears as "hidden:" and a digest.';
+comment on column kl.resource_identifiers.role is
+'own: it identifies this object. policy: this object is the only policy that the identified object
+can have, such as an SNS topic''s policy. mention: any other occurrence, including the parents with
+which an Azure object''s ID begins.';
+
+-- The rows of kl.resource_identifiers that are in this database.
+create or replace view kl_internal.local_identifiers as
 select c.state_id, c.state_name, c.address, c.mode, c.type, i.identifier, i.attribute, i.role
 from kl_internal.cached_resources as c
 join kl_internal.identifier_cache as i on i.state_id = c.state_id and i.id = c.id
@@ -38,19 +55,6 @@ cross join lateral (
     )
     offset 0  -- keeps the filter from running on states that the caller may not see
 ) as f;
-
-comment on view kl.resource_identifiers is
-'One row for each ID, ARN or resource path in the attributes of a resource, even if no state manages
-the object that it identifies.
-
-Masked values, deposed objects and terraform_remote_state are left out.';
-comment on column kl.resource_identifiers.identifier is
-'Indexed for equality. Azure IDs are in lower case, and Google links start at projects/. An
-identifier in a hidden word appears as "hidden:" and a digest.';
-comment on column kl.resource_identifiers.role is
-'own: it identifies this object. policy: this object is the only policy that the identified object
-can have, such as an SNS topic''s policy. mention: any other occurrence, including the parents with
-which an Azure object''s ID begins.';
 
 -- A fast prefilter: return false if the attributes contain none of the strings p_forms, which are
 -- identifiers as kl_internal.searched_forms returns them. Return true if p_forms is null.

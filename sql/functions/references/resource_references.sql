@@ -108,16 +108,50 @@ begin
     with found as materialized (
         select
             found.state_id, found.state_name, found.address, found.mode, found.type,
-            found.attribute, case when adopted.is_default then 'own' else found.role end as role,
-            found.kind, found.identifier collate "C", adopted.is_default
+            found.attribute, found.role, found.identifier collate "C"
         from kl_internal.identifier_occurrences(p_identifiers) as found
-        -- The users of an aws_default_* resource appear in kl.resource_references, but not in
-        -- kl.object_users, whose result can stop an apply: destroying such a resource only removes
-        -- it from the state. It never counts as a duplicate.
-        cross join lateral (
-            select p_with_defaults and found.type ^@ 'aws_default_' and found.mode = 'managed'
-                and found.attribute in ('id', 'arn') and found.role = 'mention'
-        ) as adopted (is_default)
+    ),
+    -- The identifiers that objects have as their own, or are the policy of. The users of an
+    -- aws_default_* resource appear in kl.resource_references, but not in kl.object_users, whose
+    -- result can stop an apply: destroying such a resource only removes it from the state. It never
+    -- counts as a duplicate.
+    claims as (
+        select
+            f.identifier, f.state_id, f.state_name, f.address, f.type,
+            case f.role when 'mention' then 'own' else f.role end as role,
+            kl_internal.object_kind(f.type) as kind, f.role = 'mention' as is_default
+        from found as f
+        where f.role <> 'mention' or p_with_defaults and f.type ^@ 'aws_default_'
+            and f.mode = 'managed' and f.attribute in ('id', 'arn')
+    ),
+    -- Choose the kind (the type, with synonyms merged by object_kind) that owns each identifier. If
+    -- several kinds have it as their own, the shortest name wins, and the others count as settings
+    -- attached to that object. Google paths are the exception (is_ambiguous): different services
+    -- use the same paths, so each kind is an owner, and a mention could mean any of them.
+    ranked as (
+        select
+            f.*, first_value(case f.role when 'own' then f.kind end) over rivals as owner_kind,
+            starts_with(f.identifier, 'projects/') and (
+                min(f.kind) filter (where f.role = 'own') over rivals
+                    <> max(f.kind) filter (where f.role = 'own') over rivals
+                or f.identifier ~ '^projects/[^/]+/(?:locations/[^/]+/)?(?:instances|jobs)/[^/]+$'
+            ) as is_ambiguous
+        from claims as f
+        window rivals as (
+            partition by f.identifier
+            order by f.role <> 'own', length(f.kind), f.kind
+            rows between unbounded preceding and unbounded following
+        )
+    ),
+    -- The objects that own each identifier, or are the policy of its object. The final query pairs
+    -- an owner with the objects that mention it ('uses'), and with the owners of the same kind in
+    -- other states ('manages').
+    owners as materialized (
+        select
+            f.identifier, f.state_id, f.state_name, f.address, f.type, f.role, f.is_ambiguous,
+            coalesce(f.kind, f.owner_kind, f.type) as kind, f.is_default
+        from ranked as f
+        where f.role = 'policy' or f.kind is null or f.kind = f.owner_kind or f.is_ambiguous
     ),
     -- The id of a managed object does not count as a reference, because the id of an attachment (a
     -- resource that only configures another object) repeats one of its arguments. The exception is
@@ -130,7 +164,7 @@ begin
         -- An identifier in a hidden word is known only by its digest (hidden_identifiers.sql).
         select own.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute
         from found as f
-        join found as own on kl_internal.hidden_identifier(own.identifier) = f.identifier
+        join owners as own on kl_internal.hidden_identifier(own.identifier) = f.identifier
         where f.identifier ^@ 'hidden:' and own.role = 'own'
         union all
         select f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type, 'id'
@@ -138,31 +172,6 @@ begin
         where f.mode = 'managed' and starts_with(f.identifier, '/subscriptions/')
         group by f.identifier, f.state_id, f.state_name, f.address, f.mode, f.type
         having bool_and(f.attribute = 'id' and f.role = 'mention')
-    ),
-    -- Choose the kind (the type, with synonyms merged by object_kind) that owns each identifier. If
-    -- several kinds have it as their own, the shortest name wins, and the others count as settings
-    -- attached to that object. Google paths are the exception (is_ambiguous): different services
-    -- use the same paths, so each kind is an owner, and a mention could mean any of them.
-    owner_kinds as (
-        select f.identifier, (array_agg(f.kind order by length(f.kind), f.kind))[1] as kind,
-            starts_with(f.identifier, 'projects/') and min(f.kind) <> max(f.kind)
-            or f.identifier ~ '^projects/[^/]+/(?:locations/[^/]+/)?(?:instances|jobs)/[^/]+$'
-            as is_ambiguous
-        from found as f
-        where f.role = 'own'
-        group by f.identifier
-    ),
-    -- The objects that own each identifier, or are the policy of its object. The final query pairs
-    -- an owner with the objects that mention it ('uses'), and with the owners of the same kind in
-    -- other states ('manages').
-    owners as (
-        select distinct
-            f.identifier, f.state_id, f.state_name, f.address, f.type, f.role, k.is_ambiguous,
-            coalesce(f.kind, k.kind, f.type) as kind, f.is_default
-        from found as f
-        left join owner_kinds as k on k.identifier = f.identifier
-        where f.role = 'policy'
-            or f.role = 'own' and (f.kind is null or f.kind = k.kind or k.is_ambiguous)
     )
     select
         'uses', f.state_id, min(f.state_name), f.address, f.attribute,
@@ -194,7 +203,7 @@ $$;
 create or replace function kl_internal.identifier_occurrences(p_identifiers text[])
 returns table (
     state_id uuid, state_name text, address text, mode text, type text, attribute text, role text,
-    kind text, identifier text
+    identifier text
 )
 language plpgsql stable rows 10000
 set search_path = pg_catalog, pg_temp
@@ -205,6 +214,9 @@ declare
     v_project_ids jsonb;  -- {project number: project ID} for Google projects
     v_searched    text[] := p_identifiers;
 begin
+    if p_identifiers is null then  -- the planner would look up the object of each identifier
+        perform set_config('enable_nestloop', 'off', true);
+    end if;
     if p_identifiers is null or exists (
         select from unnest(p_identifiers) as i (path) where starts_with(i.path, 'projects/')
     ) then
@@ -223,7 +235,7 @@ begin
     return query
     select
         found.state_id, found.state_name, found.address, found.mode, found.type, found.attribute,
-        found.role, kl_internal.object_kind(found.type),
+        found.role,
         coalesce(
             kl_internal.in_google_project(
                 found.identifier, v_project_ids ->> split_part(found.identifier, '/', 2)

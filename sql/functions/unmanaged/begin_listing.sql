@@ -15,8 +15,8 @@ declare
     v_state   constant kl_internal.states := kl_internal.find_listing_state(p_state);
     v_account constant text := (
         select agreed.account
-        from kl_internal.agreed_locations as agreed
-        where agreed.state_id = v_state.id and agreed.provider = p_provider
+        from kl_internal.agreed_locations(v_state.id) as agreed
+        where agreed.provider = p_provider
     );
     v_claimed constant bigint := (
         select count(distinct listing.type)
