@@ -26,6 +26,7 @@ from msgspec import Struct
 
 from pyengine import _statements, db
 from pyengine._query_file import Answer, Column, QueryFile
+from pyengine._statements.parsing import read_statement
 from pyengine.db import session
 from pyengine.errors import KilolockError
 from pyengine.settings import DEFAULT_QUERY_SECONDS
@@ -226,7 +227,7 @@ class QueryDoor:
         on_row: Callable[[bytes], None],
     ) -> Answer:
         """Hand the columns and then each row to the callbacks. Return the rest of the result."""
-        _statements.require_storable(text)
+        _statements.require_sendable(text)
         is_explain = bool(_statements.EXPLAIN.match(text))
         row_count = 0
         try:
@@ -236,7 +237,8 @@ class QueryDoor:
                     rows = _explain(conn, text)
                 else:
                     columns = await _describe(conn, text)
-                    await _statements.name_queried_states(conn, text)
+                    statement = await read_statement(conn, text)
+                    await _statements.name_queried_states(conn, statement)
                     rows = self._read_rows(conn, text, len(columns), most_rows)
                 on_columns(columns)
                 async with aclosing(rows):
@@ -249,7 +251,7 @@ class QueryDoor:
         gaps: list[str] = []
         has_wrong_rows = False
         if not is_explain:
-            gaps, has_wrong_rows = await _statements.judge_result(conn, text)
+            gaps, has_wrong_rows = await _statements.judge_result(conn, text, statement)
         return Answer(
             columns,
             [],

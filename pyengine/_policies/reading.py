@@ -15,9 +15,9 @@ from msgspec import Struct
 from pglast import ast
 from pglast.enums import A_Expr_Kind
 
-from pyengine import _statements
 from pyengine._policies.statements import PLANNED_VIEWS
 from pyengine._statements.names import find_scans
+from pyengine._statements.parsing import parse
 from pyengine._statements.tree import (
     Placed,
     array_elements,
@@ -58,7 +58,7 @@ class Reading(Struct):
 
 def find_reading(statement: str) -> Reading:
     """Return what a valid policy reads."""
-    statements = _statements.parse(statement)
+    statements = parse(statement)
     if not statements:
         return Reading()
     nodes = list(walk(statements[0].stmt))

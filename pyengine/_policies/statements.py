@@ -7,6 +7,7 @@ import psycopg
 from pglast import ast
 
 from pyengine import _statements, db
+from pyengine._statements.parsing import parse
 from pyengine._statements.tree import function_name, own_tables, walk
 from pyengine.errors import KilolockError
 
@@ -37,7 +38,7 @@ _OPEN, _CLOSE, _SEMICOLON = "ASCII_40", "ASCII_41", "ASCII_59"
 
 async def require_policy(conn: db.Connection, statement: str) -> None:
     """Raise `query_refused` or `query_failed`, unless a statement can be a policy."""
-    _statements.require_storable(statement)
+    _statements.require_sendable(statement)
     try:
         columns = await _statements.describe(conn, statement, "planned_resources")
     except psycopg.Error as exc:
@@ -70,7 +71,7 @@ async def find_views_read(conn: db.Connection) -> set[str]:
 
 async def reads_only_planned_views(conn: db.Connection, statement: str) -> bool:
     """Return whether a valid policy is known to read nothing outside its own environment."""
-    statements = _statements.parse(statement)
+    statements = parse(statement)
     if not statements:
         return False
     functions = []

@@ -1,10 +1,11 @@
 """Prepare the SQL that a user wrote, as a query or a policy, and explain its errors and gaps.
 
-To warn of gaps, `reads` finds the columns and attributes that a query reads, and `names` the
-types, states and attributes that it names. They use `paths` for JSON operators, `items` for FROM
-clauses, and `tree` to walk a parse tree. `words` finds the constants for columns such as `action`.
-`changes` finds the attributes in conditions on that column. `shown` finds the columns that are only
-selected, and `deciding` the other reads, whose gaps make the result wrong.
+To warn of gaps, `parsing` and `flattening` first bring a query into one spelling. `reads` then
+finds the columns and attributes that it reads, and `names` the types, states and attributes that it
+names. They use `paths` for JSON operators, `items` for FROM clauses, and `tree` to walk a parse
+tree. `words` finds the constants for columns such as `action`. `changes` finds the attributes in
+conditions on that column. `shown` finds the columns that are only selected, and `deciding` the
+other reads, whose gaps make the result wrong.
 """
 
 import re
@@ -20,13 +21,13 @@ from pglast import ast
 
 from pyengine import db
 from pyengine._statements.deciding import find_deciding_reads
+from pyengine._statements.parsing import LONGEST_PARSED, parse, read_statement
 from pyengine._statements.reads import Reads, find_reads, only_states
-from pyengine._statements.tree import TYPED_PREFIX
+from pyengine._statements.tree import TYPED_PREFIX, function_name, walk
 from pyengine.errors import BY_SQLSTATE, KilolockError
 from pyengine.wording import listed
 
 EXPLAIN: Final = re.compile(r"(\s|--[^\n]*\n|/\*.*?\*/)*explain\b", re.IGNORECASE | re.DOTALL)
-_LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on longer input
 _START: Final = "select * from ("
 _INCOMPLETE: Final = "01KL1"  # the SQLSTATE of a warning that a result leaves something out
 _MAX_MESSAGE: Final = 2000  # characters; PostgreSQL's message can quote a value of any size
@@ -42,12 +43,26 @@ class _Omission(msgspec.Struct):
     cause: str
 
 
-def require_storable(text: str) -> None:
-    """Raise `query_refused` if a statement cannot be sent to PostgreSQL."""
+def require_sendable(text: str) -> None:
+    """Raise `query_refused` or `query_failed` if a statement must not be sent to PostgreSQL.
+
+    PostgreSQL gets it inside a statement of ours, which a syntax error would quote. It reports a
+    parameter without a value as a failure of the connection.
+    """
     if "\0" in text or any("\ud800" <= char <= "\udfff" for char in text):
         raise KilolockError(
             "query_refused", "the query has a character that PostgreSQL cannot store"
         )
+    try:
+        pglast.split(text)  # it builds no tree, so the length does not matter
+    except pglast.parser.ParseError as exc:
+        message, position = exc.args
+        before = text.rstrip() if position is None else text[:position]
+        raise _failure(_shortened(message), "42601", before) from exc
+    for token in pglast.parser.scan(text):
+        if token.name == "PARAM":
+            message = "a query cannot have parameters such as $1; write the value in its place"
+            raise _failure(message, "42P02", text[: token.start])
 
 
 async def describe(conn: db.Connection, text: str, view: str = "inventory") -> list[psycopg.Column]:
@@ -136,10 +151,11 @@ def _all_nodes(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
         yield from _all_nodes(child)
 
 
-async def name_queried_states(conn: db.Connection, text: str) -> None:
+async def name_queried_states(conn: db.Connection, statement: ast.Node | None) -> None:
     """Keep kl.inventory_at from warning of states that the statement's conditions exclude."""
-    reads = _read_statement(text) if "inventory_at" in text.lower() else None
-    if reads and (states := only_states(reads)):
+    if not any(function_name(node) == "inventory_at" for node, _ in walk((statement,))):
+        return
+    if (reads := _find(find_reads, statement)) and (states := only_states(reads)):
         await conn.execute(
             "select set_config('kl.queried_states', %s::text[]::text, true)", [states]
         )
@@ -185,15 +201,21 @@ async def find_gaps(conn: db.Connection, text: str, environment: str | None = No
 
     A failure is a warning, too, because the rows are still worth printing.
     """
-    return await _find_notices(conn, text, _read_statement(text), environment)
+    statement = await read_statement(conn, text)
+    return await _find_notices(conn, text, _find(find_reads, statement), environment)
 
 
-async def judge_result(conn: db.Connection, text: str) -> tuple[list[str], bool]:
-    """Return the warnings of `find_gaps`, and whether one of them makes the result incomplete."""
-    warnings = await find_gaps(conn, text)
+async def judge_result(
+    conn: db.Connection, text: str, statement: ast.Node | None
+) -> tuple[list[str], bool]:
+    """Return the warnings of `find_gaps`, and whether one of them makes the result incomplete.
+
+    `statement` is the result of `read_statement` for `text`.
+    """
+    warnings = await _find_notices(conn, text, _find(find_reads, statement), None)
     if not warnings:
         return [], False
-    deciding = _read_statement(text, find_deciding_reads)
+    deciding = _find(find_deciding_reads, statement)
     if deciding and deciding.times:
         deciding.since = await _earliest(conn, deciding.times)
     return warnings, bool(await _find_notices(conn, text, deciding, None))
@@ -230,7 +252,7 @@ async def find_unknown_names(
 
     A check lists masked values by itself, so they get no warning here.
     """
-    reads = _read_statement(text)
+    reads = _find(find_reads, await read_statement(conn, text))
     if reads is None:
         return [] if only_planned_wrappers else _unread(text, reads)
     reads.only_planned_wrappers = only_planned_wrappers
@@ -240,10 +262,9 @@ async def find_unknown_names(
     return await _fetch_notices(conn, query, (_encode(reads), environment, visible))
 
 
-def _read_statement(text: str, find: Callable[[ast.Node], Reads] = find_reads) -> Reads | None:
-    statements = parse(text)
+def _find(find: Callable[[ast.Node], Reads], statement: ast.Node | None) -> Reads | None:
     try:
-        return find(statements[0].stmt) if statements else None
+        return find(statement) if statement else None
     except RecursionError:
         return None
 
@@ -253,7 +274,8 @@ def _encode(reads: Reads | None) -> str | None:
 
 
 def _unread(text: str, reads: Reads | None) -> list[str]:
-    if reads is None and _MAY_HAVE_NAMES.search(text):
+    # If a short text cannot be read, the names may be in a view of the user's own.
+    if reads is None and (len(text) <= LONGEST_PARSED or _MAY_HAVE_NAMES.search(text)):
         return ["could not check the names of types and attributes: the statement is too long"]
     return []
 
@@ -302,38 +324,29 @@ def describe_error(exc: psycopg.Error, text: str, advice: str | None = None) -> 
             "; type_attributes lists the columns of typed views. A block that can repeat is one"
             " jsonb column. An attribute of a newer provider needs kl provider import and kld views"
         )
-    details: dict[str, Any] = {
-        "sqlstate": exc.sqlstate,
-        "hint": _shortened(exc.diag.message_hint) or None,
-    }
+    before = None
     if position := exc.diag.statement_position:
         before = text[: int(position) - 1 - (0 if EXPLAIN.match(text) else len(_START))]
-        line, column = _position_after(before)
+    return _failure(message, exc.sqlstate, before, _shortened(exc.diag.message_hint) or None)
+
+
+def _failure(
+    message: str, sqlstate: str | None, before: str | None, hint: str | None = None
+) -> KilolockError:
+    """Return `query_failed`. `before` is the text before the place of the error, if it has one."""
+    details: dict[str, Any] = {"sqlstate": sqlstate, "hint": hint}
+    if before is not None:
+        line, column = before.count("\n") + 1, len(before) - before.rfind("\n")
         message = f"line {line}, column {column}: {message}"
         details |= {"line": line, "column": column}
     details = {key: value for key, value in details.items() if value is not None}
-    return KilolockError("query_failed", message, details, sqlstate=exc.sqlstate)
+    return KilolockError("query_failed", message, details, sqlstate=sqlstate)
 
 
 def _shortened(message: str | None) -> str:
     if message and len(message) > _MAX_MESSAGE:
         return f"{message[:_MAX_MESSAGE]}..."
     return message or ""
-
-
-def _position_after(start: str) -> tuple[int, int]:
-    """Return the line and the column of the character that follows the start of a statement."""
-    return start.count("\n") + 1, len(start) - start.rfind("\n")
-
-
-def parse(text: str) -> Any:  # noqa: ANN401 - the nodes of pglast
-    """Return the statements of a text, or None if it cannot be parsed."""
-    if len(text) > _LONGEST_PARSED:
-        return None
-    try:
-        return pglast.parse_sql(text)
-    except (pglast.parser.ParseError, RecursionError):
-        return None
 
 
 def find_reason(text: str) -> str | None:

@@ -1,8 +1,9 @@
 """Find the items of a query's FROM clauses, and the constants that its conditions require."""
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, Final
 
 from pglast import ast
 from pglast.enums import A_Expr_Kind, BoolExprType, JoinType
@@ -16,6 +17,9 @@ from pyengine._statements.tree import (
     own_tables,
     source_name,
 )
+
+# Functions in FROM that only take apart what their arguments have read.
+UNPACKS: Final = re.compile(r"jsonb?_|unnest$|generate_|regexp_|string_to_")
 
 
 @dataclass
@@ -45,6 +49,8 @@ def items_of(query: Any, parents: tuple[Any, ...]) -> list[Item]:  # noqa: ANN40
 
 def _flatten(entry: Any, tables: set[str | None]) -> list[Item]:  # noqa: ANN401
     """Return the items in an entry of FROM. ON does not limit the side that an outer join keeps."""
+    if entry is None:  # flattening.py makes joins with one side
+        return []
     if isinstance(entry, ast.JoinExpr):
         left, right = _flatten(entry.larg, tables), _flatten(entry.rarg, tables)
         limited: dict[JoinType | None, list[Item]] = {
@@ -128,6 +134,10 @@ def column_name(node: Any) -> str | None:  # noqa: ANN401
         case ast.ColumnRef(fields=(*_, ast.String(sval=name))):
             return name
     return None
+
+
+def is_star(node: Any) -> bool:  # noqa: ANN401
+    return isinstance(node, ast.ColumnRef) and column_name(node) is None
 
 
 def qualifier_of(column: Any) -> str | None:  # noqa: ANN401

@@ -2,7 +2,7 @@
 
 A *scan* is one use of a view or a function in a FROM clause. Its conditions may require constant
 values of `type` and `state_name`. A *path* leads from a document, such as `properties`, to a value.
-A path is followed through one alias, and into the elements of a list. sql/functions/notices decides
+A path is followed through aliases, and into the elements of a list. sql/functions/notices decides
 what the result means.
 """
 

@@ -8,7 +8,7 @@ import msgspec
 from pglast import ast
 from pglast.enums import A_Expr_Kind
 
-from pyengine._statements.items import constant_strings
+from pyengine._statements.items import column_name, constant_strings
 from pyengine._statements.tree import (
     Placed,
     array_elements,
@@ -51,7 +51,8 @@ def find_paths(
 ) -> list[Path]:
     """Return the paths that the expressions around a document name with constants.
 
-    `steps` lead to the document, if it is the column of a typed view.
+    `steps` lead to the document, if it is the column of a typed view. Return no path if the
+    expressions may read any attribute.
     """
     node, above = document, list(parents)
     if isinstance(above[-1], ast.TypeCast) and _is_json(above[-1].typeName):
@@ -76,7 +77,7 @@ def find_paths(
                 is_grouped=is_only_shown(node, above) and _merges_rows(above),
             )
         ]
-    return [path for path in paths if 0 < len(path.steps) <= _MOST_STEPS]
+    return paths if all(0 < len(path.steps) <= _MOST_STEPS for path in paths) else []
 
 
 def find_listed_paths(column: ast.Node, user: Any) -> list[Path]:  # noqa: ANN401
@@ -90,41 +91,44 @@ def find_listed_paths(column: ast.Node, user: Any) -> list[Path]:  # noqa: ANN40
 
 
 def find_aliased_paths(
-    document: ast.Node, parents: tuple[Any, ...], nodes: Sequence[Placed]
+    document: ast.Node,
+    parents: tuple[Any, ...],
+    nodes: Sequence[Placed],
+    steps: tuple[Step, ...] = (),
+    followed: tuple[str, ...] = (),
 ) -> list[Path]:
-    """Return the paths that continue from an attribute which a subquery selects under an alias.
+    """Return the paths that continue from a value which a subquery selects under an alias.
 
-    In `(select properties -> 'manifest' as body ...) where body ->> 'kind' = ...`, that is
+    In `(select distinct properties -> 'manifest' as body ...) where body ->> 'kind' = ...`, that is
     manifest.kind. An alias that the statement defines twice is not followed.
     """
-    steps, target = _steps_taken(document, parents[-1]), parents[-2]
-    if not (steps and isinstance(target, ast.ResTarget) and target.name):
-        return []
-    namesakes = [
-        node for node, _ in nodes if isinstance(node, ast.ResTarget) and node.name == target.name
-    ]
-    if len(namesakes) > 1:
+    steps, _, above = _descend(document, parents, steps)
+    if function_name(above[-1]) == "jsonb_array_elements":
+        steps, above = (*steps, 0), above[:-1]
+    alias = above[-1].name if isinstance(above[-1], ast.ResTarget) else None
+    # The copies of a WITH table have the same locations.
+    definitions = {
+        node.location for node, _ in nodes if isinstance(node, ast.ResTarget) and node.name == alias
+    }
+    if alias is None or alias in followed or len(definitions) > 1:
         return []
     paths = []
-    for node, above in nodes:
-        names = node.fields if isinstance(node, ast.ColumnRef) else None
-        if names and getattr(names[-1], "sval", None) == target.name and node is not document:
-            paths += [path for path in find_paths(node, above, steps) if path.steps != steps]
+    for node, around in nodes:
+        if column_name(node) == alias and node is not document:
+            paths += _further_paths(node, around, steps)
+            paths += find_aliased_paths(node, around, nodes, steps, (*followed, alias))
     return paths
 
 
 def find_element_paths(
     document: ast.Node, parents: tuple[Any, ...], steps: tuple[Step, ...] = ()
 ) -> list[Path]:
-    """Return the paths that continue from the elements of a list, which a function in FROM yields.
+    """Return the paths that continue from the elements of a list, which a function yields.
 
     In `jsonb_array_elements(properties -> 'ingress') as rule where rule ->> 'protocol' = ...`,
     that is ingress[0].protocol. `steps` lead to the document, as for `find_paths`.
     """
-    node, above = document, list(parents)
-    while (taken := _steps_taken(node, above[-1])) or _replaces_only_null(node, above[-1]):
-        steps += taken
-        node = above.pop()
+    steps, node, above = _descend(document, parents, steps)
     call = above.pop()
     if not (function_name(call) and call.args and call.args[0] is node):
         return []
@@ -141,13 +145,28 @@ def find_element_paths(
         return []
 
     paths = []
-    for element, around in _uses_of_result(above):
-        found = find_paths(element, around, steps) + find_element_paths(element, around, steps)
-        paths += [path for path in found if path.steps != steps]
+    for element, around in _uses_of_result(call, above):
+        paths += _further_paths(element, around, steps)
     if is_lax:
         # The operator ? may search a list of strings, which a lax path would enter.
         paths = [_as_lax(path) for path in paths if path.is_compared or not path.is_optional]
     return [path for path in paths if path.steps]
+
+
+def _further_paths(value: Any, parents: tuple[Any, ...], steps: tuple[Step, ...]) -> list[Path]:  # noqa: ANN401
+    found = find_paths(value, parents, steps) + find_element_paths(value, parents, steps)
+    return [path for path in found if path.steps != steps]
+
+
+def _descend(
+    value: ast.Node, parents: tuple[Any, ...], steps: tuple[Step, ...]
+) -> tuple[tuple[Step, ...], Any, list[Any]]:
+    """Follow the steps around a value. Return them, the last expression, and the nodes above it."""
+    above = list(parents)
+    while (taken := _steps_taken(value, above[-1])) or _replaces_only_null(value, above[-1]):
+        steps += taken
+        value = above.pop()
+    return steps, value, above
 
 
 def _replaces_only_null(value: Any, user: Any) -> bool:  # noqa: ANN401
@@ -159,13 +178,16 @@ def _replaces_only_null(value: Any, user: Any) -> bool:  # noqa: ANN401
     return is_nullif and user.lexpr is value
 
 
-def _uses_of_result(parents: list[Any]) -> Iterator[Placed]:
-    """Yield the columns that stand for the result of a function in FROM, given the nodes above it.
+def _uses_of_result(call: ast.Node, parents: list[Any]) -> Iterator[Placed]:
+    """Yield the expressions that stand for the result of a call, given the nodes above it.
 
     An alias that its query defines twice is not followed.
     """
     item = parents[-1]
-    if not isinstance(item, ast.RangeFunction) or item.is_rowsfrom or item.alias is None:
+    if not isinstance(item, ast.RangeFunction):
+        yield call, tuple(parents)
+        return
+    if item.is_rowsfrom or item.alias is None:
         return
     alias = item.alias.aliasname
     depth = max(no for no, parent in enumerate(parents) if isinstance(parent, ast.SelectStmt))
@@ -230,7 +252,8 @@ def _searched_paths(steps: tuple[Step, ...], value: Any, user: Any) -> Iterator[
         return
     text = constant_of(operand)
     if operator in ("?", "?|", "?&"):
-        yield Path(steps)  # in a list, they compare the elements
+        if steps:
+            yield Path(steps)  # in a list, they compare the elements
         keys = [text] if operator == "?" else array_elements(operand) or []
         for key in filter(None, keys):
             yield Path((*steps, key), is_compared=False, is_optional=True)
@@ -320,5 +343,6 @@ def is_only_shown(value: Any, parents: list[Any]) -> bool:  # noqa: ANN401
     if not all(isinstance(parent, ast.SelectStmt) for parent in above):
         return False
     query = above[-1]
-    clauses = (query.targetList, query.groupClause, query.sortClause)
+    is_cut = query.limitCount or query.limitOffset  # the order then decides which rows appear
+    clauses = (query.targetList, query.groupClause, None if is_cut else query.sortClause)
     return any(value is member for clause in clauses for member in clause or ())

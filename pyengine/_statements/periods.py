@@ -19,6 +19,7 @@ from pyengine._statements.items import Item, column_name, items_of, qualifier_of
 from pyengine._statements.tree import (
     Placed,
     constant_of,
+    first_arm,
     function_name,
     operator_of,
     walk,
@@ -123,9 +124,10 @@ def _own_nodes(*clauses: Any) -> list[Any]:  # noqa: ANN401 - nodes
 def _has_limit(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
     # An item without a source is a subquery, which may pass on the rows of a history view.
     items = [item for item in items_of(query, parents) if item.source in (*_HISTORY, None)]
-    return _takes_latest(query) or any(
-        _is_limit(condition, item) for item in items for condition in item.conditions
-    )
+    limited = [item for item in items if any(_is_limit(each, item) for each in item.conditions)]
+    is_joined = any(map(_joins_by_version, _own_nodes(query.fromClause, query.whereClause)))
+    covers_all = is_joined or all(item in limited for item in items if item.source)
+    return _takes_latest(query) or (bool(limited) and covers_all)
 
 
 def _is_limit(condition: Any, item: Item) -> bool:  # noqa: ANN401 - a node
@@ -142,7 +144,7 @@ def _is_limit(condition: Any, item: Item) -> bool:  # noqa: ANN401 - a node
         case ast.A_Expr(lexpr=tested, rexpr=ast.A_Const(val=ast.Boolean(boolval=True))):
             return operator_of(condition) == "=" and _is_limit(tested, item)
         case ast.A_Expr(lexpr=ast.ColumnRef() as column) if _name_in(item, column) in _VERSIONS:
-            return _is_lower_bound(column, condition) and bool(_constants_beside(column, condition))
+            return operator_of(condition) == "=" and bool(_constants_beside(column, condition))
         case ast.A_Expr():
             return _sets_start(condition, item)
     return _name_in(item, condition) == "is_current"
@@ -184,8 +186,9 @@ def _takes_latest(query: Any) -> bool:  # noqa: ANN401 - a node
     if not keys or not (groups or query.limitCount):
         return False
     key = keys[0].node
-    if isinstance(position := constant_of(key), int) and position <= len(targets):
-        key = targets[position - 1].val
+    columns = first_arm(query).targetList or ()
+    if isinstance(position := constant_of(key), int) and position <= len(columns):
+        key = columns[position - 1].val
     return keys[0].sortby_dir == SortByDir.SORTBY_DESC and column_name(key) in _SEQUENCE
 
 

@@ -5,17 +5,15 @@ not resolved, so a column counts for every view that has one of that name. Where
 a doubt, the query counts as reading everything.
 """
 
-import re
 from collections.abc import Iterator
 from typing import Any, Final
 
-import msgspec
 from msgspec import Struct
 from pglast import ast
 from pglast.enums import SetOperation
 
 from pyengine._statements.changes import find_changed_paths, find_compared_changes
-from pyengine._statements.items import union
+from pyengine._statements.items import UNPACKS, union
 from pyengine._statements.names import (
     NamedPath,
     Scan,
@@ -26,7 +24,7 @@ from pyengine._statements.names import (
     find_typed_paths,
     find_types,
 )
-from pyengine._statements.paths import contained_paths, is_only_shown
+from pyengine._statements.paths import contained_paths, find_paths, is_only_shown
 from pyengine._statements.searches import searches_documents
 from pyengine._statements.shown import find_shown_columns, outside_of
 from pyengine._statements.tree import constant_of, function_name, own_tables, source_name, walk
@@ -34,10 +32,6 @@ from pyengine._statements.words import Word, find_words
 
 # The columns that hold all attributes of an object.
 _DOCUMENTS: Final = ("attributes", "properties")
-# Functions in FROM that only take apart what their arguments have read.
-_UNPACKS: Final = re.compile(r"jsonb?_|unnest$|generate_|regexp_|string_to_")
-_FIRST_STEP: Final = re.compile(r'\{\s*"?([\w-]+)"?\s*[,}]')
-_PATH_START: Final = re.compile(r'\$(?:\."?([\w-]++)(?:"|(?!\s*\()))?')
 
 
 class Reads(Struct):
@@ -79,11 +73,11 @@ def find_reads(statement: ast.Node) -> Reads:
     deciding = outside_of(nodes, find_shown_columns(statement))
     decides = {id(node) for node, _ in deciding}
     compared_changes = find_compared_changes(deciding, scans)
-    paths = find_named_paths(nodes, scans, decides) + find_changed_paths(nodes, scans)
+    named = find_named_paths(nodes, scans, decides) + find_changed_paths(nodes, scans)
     reads = Reads(
         scans=scans,
         types=find_types(nodes),
-        paths=paths + (compared_changes or []),
+        paths=named + (compared_changes or []),
         typed_paths=find_typed_paths(nodes, scans, decides),
         tag_paths=find_tag_paths(nodes, scans, decides),
         words=find_words(nodes),
@@ -118,9 +112,9 @@ def find_reads(statement: ast.Node) -> Reads:
                 reads.whole_rows |= has_passed_on or _selects_views(parents)
             case ast.ColumnRef(fields=(*_, ast.String(sval=str(name)))):
                 reads.columns.add(name)
-                keys = _keys_taken(node, parents[-1]) if name in _DOCUMENTS else []
-                reads.attributes.update(keys or ())
-                reads.whole_documents |= keys is None
+                paths = find_paths(node, parents) if name in _DOCUMENTS else []
+                reads.attributes.update(str(path.steps[0]) for path in paths)
+                reads.whole_documents |= name in _DOCUMENTS and not paths
                 if name == "value" and id(node) in decides:
                     reads.compares_values |= not is_only_shown(node, list(parents))
                 reads.whole_rows |= name in rows and not _only_counts(parents[-1])
@@ -130,7 +124,7 @@ def find_reads(statement: ast.Node) -> Reads:
 
 def only_states(reads: Reads) -> list[str] | None:
     """Return the states to which a query limits all its views and functions, or None for any."""
-    return union([scan.states for scan in reads.scans if not _UNPACKS.match(scan.source)])
+    return union([scan.states for scan in reads.scans if not UNPACKS.match(scan.source)])
 
 
 def _filter_paths(call: ast.FuncCall) -> list[NamedPath]:
@@ -157,7 +151,7 @@ def _name_of_rows(node: Any) -> str | None:  # noqa: ANN401
     """Return the name under which an item of FROM offers whole rows that may have attributes."""
     if isinstance(node, ast.RangeFunction):
         names = [function_name(call) for call, _ in node.functions or ()]
-        if all(map(_UNPACKS.match, names)):
+        if all(map(UNPACKS.match, names)):
             return None
         return node.alias.aliasname if node.alias else names[0]
     if isinstance(node, ast.RangeVar):
@@ -217,48 +211,3 @@ def _selects_views(parents: tuple[Any, ...]) -> bool:
         elif not isinstance(item, ast.RangeSubselect) and _name_of_rows(item):
             return True
     return False
-
-
-def _keys_taken(document: ast.ColumnRef, user: Any) -> list[str] | None:  # noqa: ANN401
-    """Return the attributes that an expression takes from a document, or None if unknown."""
-    match user:
-        case ast.A_Expr(name=(ast.String(sval=operator),)) if user.lexpr is document:
-            operand = user.rexpr
-        case ast.A_Indirection(indirection=(ast.A_Indices(uidx=operand), *_)):
-            operator = "->"
-        case ast.FuncCall(args=(first, operand, *_)) if (
-            first is document and not user.func_variadic
-        ):
-            name = function_name(user)
-            by_prefix = {"jsonb_extract_path": "->", "jsonb_path_": "@?"}
-            operator = next((by_prefix[key] for key in by_prefix if name.startswith(key)), "")
-        case _:
-            return None
-
-    while isinstance(operand, ast.TypeCast):
-        operand = operand.arg
-    if isinstance(operand, ast.A_ArrayExpr) and operand.elements and operator in ("#>", "#>>"):
-        operator, operand = "->", operand.elements[0]
-    match operand:
-        case ast.A_Const(val=ast.String(sval=str(text))):
-            return _keys_in(str(operator), text)
-    return None
-
-
-def _keys_in(operator: str, text: str) -> list[str] | None:
-    """Return the attributes that the right operand of a JSON operator names."""
-    if operator in ("->", "->>", "?"):
-        return [text]
-    if operator in ("#>", "#>>"):
-        step = _FIRST_STEP.match(text)
-        return [step[1]] if step else None
-    if operator in ("@?", "@@"):
-        keys = _PATH_START.findall(re.sub(r'like_regex\s*"(?:[^"\\]|\\.)*"', "", text))
-        return keys if all(keys) else None
-    if operator == "@>":
-        try:
-            contained = msgspec.json.decode(text)
-        except (msgspec.DecodeError, RecursionError):
-            return None
-        return list(contained) if isinstance(contained, dict) else None
-    return None

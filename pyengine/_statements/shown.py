@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple
 from pglast import ast
 from pglast.enums import SetOperation, SubLinkType
 
-from pyengine._statements.items import column_name
+from pyengine._statements.items import column_name, is_star
 from pyengine._statements.periods import only_sorts
 from pyengine._statements.searches import PRESENTING
-from pyengine._statements.tree import Placed, function_name, operator_of, walk
+from pyengine._statements.tree import Placed, first_arm, function_name, operator_of, walk
 
 # The operators and functions that take a part of a value, or join values to a longer one.
 _SHOWING_OPERATORS: Final = ("->", "->>", "#>", "#>>", "||")
@@ -91,9 +91,8 @@ def _handed_on(
     for position, target in enumerate(query.targetList or ()):
         if target.name is not None and target.name in keys:
             continue
-        is_star = isinstance(target.val, ast.ColumnRef) and column_name(target.val) is None
-        name = names[position] if position < len(names) and not is_star else None
-        if _is_shown(target.val):
+        name = names[position] if position < len(names) and not is_star(target.val) else None
+        if is_shown(target.val):
             yield _Column(target, name)
         elif target.name and getattr(target.val, "subLinkType", None) in _RETURNING_VALUES:
             yield from _handed_on(target.val.subselect, names=[name])
@@ -101,28 +100,27 @@ def _handed_on(
 
 def _result_names(query: Any) -> list[str | None]:  # noqa: ANN401 - a node of pglast
     """Return the name of each entry of a select list. A union has the names of its first arm."""
-    while query.larg:
-        query = query.larg
     return [
         target.name
         or ("?column?" if isinstance(target.val, ast.A_Expr) else column_name(target.val))
-        for target in query.targetList or ()
+        or (function_name(target.val) or None)
+        for target in first_arm(query).targetList or ()
     ]
 
 
-def _is_shown(value: Any) -> bool:  # noqa: ANN401 - a node of pglast
+def is_shown(value: Any) -> bool:  # noqa: ANN401 - a node of pglast
     """Return whether an expression hands on stored values, so that their masks stay visible."""
     match value:
         case ast.ColumnRef() | ast.A_Const():
             return True
         case ast.TypeCast() | ast.A_Indirection():
-            return _is_shown(value.arg)
+            return is_shown(value.arg)
         case ast.A_Expr() if operator_of(value) in _SHOWING_OPERATORS:
-            return _is_shown(value.lexpr) and _is_shown(value.rexpr)
+            return is_shown(value.lexpr) and is_shown(value.rexpr)
         case ast.CoalesceExpr():
-            return all(map(_is_shown, value.args or ()))
+            return all(map(is_shown, value.args or ()))
         case ast.FuncCall(agg_filter=None, over=None) if function_name(value) in _SHOWING_FUNCTIONS:
-            return not value.agg_distinct and all(map(_is_shown, value.args or ()))
+            return not value.agg_distinct and all(map(is_shown, value.args or ()))
     return False
 
 

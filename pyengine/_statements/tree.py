@@ -14,7 +14,7 @@ _PLAIN_ARRAY: Final = re.compile(r"\s*\{([^{}\\]*)\}\s*")
 _ELEMENT: Final = re.compile(r'"([^"]*)"|([^,"\s](?:[^,"]*[^,"\s])?)')
 
 
-def walk(statement: ast.Node) -> Iterator[Placed]:
+def walk(statement: ast.Node | tuple[Any, ...]) -> Iterator[Placed]:
     """Yield each node with the nodes above it."""
     stack: list[Placed] = [(statement, ())]
     while stack:
@@ -50,6 +50,13 @@ def own_tables(parents: tuple[Any, ...]) -> Iterator[str | None]:
                 if any(table is parent for parent in parents):
                     break
                 yield table.ctename
+
+
+def first_arm(query: Any) -> Any:  # noqa: ANN401
+    """Return the query that names the columns of a union, or any other query itself."""
+    while query.larg:
+        query = query.larg
+    return query
 
 
 def constant_of(node: Any) -> str | int | None:  # noqa: ANN401

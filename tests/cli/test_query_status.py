@@ -3,46 +3,14 @@
 import pytest
 
 from tests.support.client import Kl
-from tests.support.documents import ENCRYPTED, output, state, without_schema
-from tests.support.old_states import block
 from tests.support.service import running_server
-
-SHOP = "from inventory where state_name = 'shop'"
-OLD = "from inventory where state_name = 'old'"
-OUTPUTS = "from outputs where state_name = 'shop'"
-CHANGES = "from resource_changes where state_name = 'shop'"
-DIFFS = (
-    "from resource_changes, jsonb_array_elements(changes) as diff"
-    " where state_name = 'shop' and type = 'aws_instance'"
-)
-REFERENCES = "from resource_references where state_name = 'shop'"
-AMI = "properties ->> 'ami'"
-ID = "properties ->> 'id'"
-ADDRESS = "properties ->> 'public_ip'"
-IMAGES = f"with images as (select address, {AMI} as ami {SHOP})"
-
-MOVED = "state_name = 'moved'"  # its history starts today
-HISTORY = f"from resource_changes where {MOVED}"
-VERSIONS = f"from state_versions where {MOVED}"
-PERIODS = f"from inventory_history where {MOVED}"
-LAST_WEEK, TOMORROW = "now() - interval '7 days'", "now() + interval '1 day'"
+from tests.support.verdicts import AMI, MOVED, OUTPUTS, RIGHT, SHOP, WARNED, WRONG, add_states
 
 
 @pytest.fixture(scope="module")
 def server(cluster):
-    marked = block("aws_instance", {"id": "i-1", "ami": "treetop", "public_ip": "192.0.2.1"})
-    marked["instances"][0]["sensitive_attributes"] = [[{"type": "get_attr", "value": "ami"}]]
-    older = block("aws_instance", {"id": "i-2", "ami": "ami-2"}, "b")
     with cluster.clone() as database, running_server(database) as server:
-        outputs = {"zone": output("north"), "login": output("treetop", sensitive=True)}
-        server.backend("shop").post(state(1, marked, older, outputs=outputs)).raise_for_status()
-        server.backend("old").post(without_schema("a")).raise_for_status()
-        server.backend("opened").post(ENCRYPTED).raise_for_status()
-        opened = state(50, block("aws_vpc", {"id": "vpc-2"}))
-        server.backend("opened").post(opened).raise_for_status()
-        server.backend("vault").post(ENCRYPTED).raise_for_status()
-        moved = state(40, block("aws_security_group", {"id": "sg-1", "ingress": [{"to_port": 22}]}))
-        server.backend("moved").post(moved, source="import").raise_for_status()
+        add_states(server)
         yield server
 
 
@@ -70,98 +38,7 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
 
 
 @pytest.mark.variant
-@pytest.mark.parametrize(
-    "sql",
-    [
-        f"select address {SHOP} and properties ->> 'public_ipp' = '192.0.2.1'",
-        f"select properties ->> 'public_ipp' {SHOP}",
-        f"select address {SHOP} and type = 'aws_instanse'",
-        f"select address {SHOP} and {ADDRESS} = '192.0.2.1'",
-        f"select {AMI}, count(*) {SHOP} group by 1",
-        f"select {AMI} = 'treetop' {SHOP}",
-        f"select from (select address || ({AMI}) as label {SHOP}) as own where label like '%top'",
-        f"select address {OLD} and {ID} = 'a'",
-        f"select distinct {ID} {OLD}",
-        f"select {ID} {OLD} order by 1 limit 1",
-        f"select {ID} as id {OLD} order by id limit 1",
-        f"select {ID} {OLD} except select 'a'",
-        f"select address from (select * {OLD}) as old where {ID} = 'a'",
-        f"select address {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
-        "select count(*) from inventory",
-        "select address from inventory where state_name = 'shopp'",
-        "select address from resource_changes where state_name = 'opened'",
-        "select address from drift where state_name = 'shop'",
-        f"select address from inventory where {MOVED} and first_seen_at < {LAST_WEEK}",
-        f"select min(first_seen_at) from inventory where {MOVED} and first_seen_at < {TOMORROW}",
-        f"select address from resource_changes where {MOVED} and created_at > {LAST_WEEK}",
-        f"select serial from state_versions where {MOVED} and {LAST_WEEK} <= created_at",
-        f"select from state_versions where {MOVED} and created_at between '2020-01-01' and now()",
-        f"select from resource_changes where {MOVED} and created_at::date = current_date - 3",
-        f"select from resource_changes where {MOVED} and now() - created_at < interval '7 days'",
-        f"select from resource_changes where {MOVED} and age(created_at) < interval '7 days'",
-        f"select address from resource_changes where {MOVED} and action = 'removed'",
-        f"select address from resource_changes where {MOVED} and created_at < {TOMORROW}",
-        f"select from resource_changes where {MOVED} and (created_at > {TOMORROW} or type > '')",
-        f"select from resource_changes where {MOVED} and created_at::time > '18:00'",
-        f"select max(created_at), count(*) from state_versions where {MOVED}",
-        f"select max(created_at) {HISTORY} group by address having count(*) < 10",
-        f"select count(*), (select max(created_at) {VERSIONS}) {HISTORY}",
-        f"select count(*) filter (where created_at > {TOMORROW}), count(*) {HISTORY}",
-        f"select address, valid_to is null as is_live {PERIODS}",
-        f"select address {PERIODS} and (valid_to is null or type = 'aws_vpc')",
-        f"select serial {VERSIONS} and not is_current",
-        f"select serial {VERSIONS} and is_current = false",
-        f"select {HISTORY} and created_at > {TOMORROW} and address in (select address {HISTORY})",
-        (
-            f"with own as (select * {HISTORY})"
-            " (table own order by created_at desc limit 1) union all table own"
-        ),
-        (
-            "select from resource_changes as c join inventory as i using (state_id, address)"
-            f" where c.{MOVED} and i.{MOVED} and i.changed_at > {TOMORROW}"
-        ),
-        f"select address from inventory_history where {MOVED} and valid_to > {LAST_WEEK}",
-        f"select author from activity where {MOVED} and created_at > {LAST_WEEK}",
-        f"select author from list_activity(p_since => {LAST_WEEK})",
-        f"select address from inventory_at({LAST_WEEK}) where {MOVED}",
-        f"select address {CHANGES} and action = 'deleted'",
-        "select address from diff_versions('shop') where change = 'updated'",
-        f"with own as (select * {CHANGES}) select from own where action in ('added', 'created')",
-        "select from apply_runs as run join states using (state_id) where run.status = 'failure'",
-        f"select {DIFFS} and diff ->> 'path' = 'public_ipp'",
-        "select from state_versions where state_name = 'shopp'",
-        f"select {REFERENCES} and used_state_name = 'shopp'",
-        f"select {REFERENCES} and used_state_name = 'old'",
-        f"select {REFERENCES}",
-        f"select address {SHOP} and properties::text like '%treetop%'",
-        f"select name {OUTPUTS} and value::text like '%treetop%'",
-        "select from inventory join states as s using (state_id) where s.state_name = 'shopp'",
-        f"select value {OUTPUTS} and name = 'zones'",
-        f"{IMAGES} select address from images where ami = 'treetop'",
-        f"{IMAGES} select address from images order by ami limit 1",
-        f"{IMAGES} select distinct * from images",
-        f"{IMAGES} select ami, count(*) from images group by 1",
-        f"{IMAGES} select from images where images::text like '%treetop%'",
-        f"{IMAGES} select from images as renamed (a, b) where b = 'treetop'",
-        f"{IMAGES} select from images join (select 'treetop' as ami) as wanted using (ami)",
-        f"{IMAGES} select from images natural join (select 'treetop' as ami) as wanted",
-        f"{IMAGES} select from (select ami as image from images) as own where image = 'treetop'",
-        f"{IMAGES} select from (select * from images) as own where ami = 'treetop'",
-        f"{IMAGES} select from (select '' as a, '' as b union all table images) as t where b > ''",
-        f"select from (select '' as image union all select {AMI} {SHOP}) as own where image > ''",
-        f"select * from (select {AMI} {SHOP} order by 1) as own limit 1",
-        f"select from (select (select {AMI} {SHOP} limit 1) as image) as own where image > ''",
-        f"select * from (select properties ->> 'public_ipp' as ip {SHOP}) as own",
-        f"""select {CHANGES} and changes @> '[{{"path": "ami", "new": "treetop"}}]'""",
-        f"""select {CHANGES} and changes @> '[{{"old": "treetop"}}]'""",
-        f"""select {CHANGES} and changes @? '$[*] ? (@.new == "treetop")'""",
-        f"select {DIFFS} and diff ->> 'path' = 'ami' and diff ->> 'new' = 'treetop'",
-        f"select {DIFFS} and diff ->> 'path' <> 'id' and diff ->> 'new' = 'treetop'",
-        f"select {DIFFS} and (diff ->> 'path' = 'id' or diff ->> 'new' = 'treetop')",
-        f"""select {DIFFS} and changes @> '[{{"path": "public_ipp"}}]'""",
-        "select from diff_versions('shop') where changes -> 0 ->> 'new' = 'treetop'",
-    ],
-)
+@pytest.mark.parametrize("sql", WRONG)
 def test_a_result_that_may_be_wrong_fails(query, sql):
     done = query(sql, "-json")
     assert done.exit_code == 1
@@ -170,46 +47,7 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
 
 
 @pytest.mark.variant
-@pytest.mark.parametrize(
-    "sql",
-    [
-        f"select {ADDRESS} {SHOP}",
-        f"select * {OLD}",
-        f"select properties, resource_id {OLD} order by address limit 5",
-        f"select {ID} {OLD} order by 1",
-        f"with own as (select address, resource_id, {ID} as id {OLD}) select * from own",
-        f"select {ID} {OLD} union all select {AMI} {SHOP}",
-        f"select {AMI} <> 'treetop' as masked {SHOP} and {AMI} in ('treetop', '(sensitive value)')",
-        "select * from inventory where state_name = 'moved'",
-        "select * from inventory where state_name = 'opened'",
-        "select max(created_at) from state_versions where state_name = 'moved'",
-        f"select created_at, address from resource_changes where {MOVED} order by 1 desc limit 5",
-        f"select address from resource_changes where {MOVED} and version_no = 1",
-        f"select serial from state_versions where {MOVED} and is_current",
-        (
-            "select v.actor from resources as r join state_versions as v on v.state_id = r.state_id"
-            f" and v.version_no = r.create_version_no where r.{MOVED} and v.{MOVED}"
-        ),
-        f"select serial {VERSIONS} and is_current = true",
-        f"select now() - max(created_at) {VERSIONS}",
-        f"select state_name {VERSIONS} group by 1 having max(created_at) < now()",
-        f"select distinct on (state_name) actor {VERSIONS} order by state_name, created_at desc",
-        f"with own as (select * {HISTORY}) select count(*) from own where created_at > {TOMORROW}",
-        f"select * from (select * {HISTORY}) as own order by created_at desc limit 5",
-        f"(select created_at {HISTORY}) union select now() order by created_at desc limit 5",
-        (
-            f"select (select count(*) {HISTORY} and version_no = state_versions.version_no)"
-            f" {VERSIONS} and is_current"
-        ),
-        f"select address {PERIODS} and valid_to is null",
-        f"select address {PERIODS} and (valid_to is null or valid_to > {TOMORROW})",
-        f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
-        f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
-        f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
-        f"select from inventory where {MOVED} and changed_at::date > current_date + 2",
-        f"select from inventory where {MOVED} and now() - first_seen_at < interval '-1 day'",
-    ],
-)
+@pytest.mark.parametrize("sql", WARNED)
 def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
     done = query(sql, "-json")
     assert "kl: warning" in done.err
@@ -218,33 +56,7 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
 
 
 @pytest.mark.variant
-@pytest.mark.parametrize(
-    "sql",
-    [
-        f"select name {OUTPUTS} and name = 'zone' and value::text like '%north%'",
-        f"select name {OUTPUTS} and not sensitive and value::text like '%north%'",
-        f"select address from inventory where {MOVED} and properties::text like '%sg-1%'",
-        f"select address {CHANGES} and action in ('added', 'removed')",
-        f"select from (select upper(action) as action {CHANGES}) as own where action = 'ADDED'",
-        f"select {DIFFS} and diff ->> 'path' = 'public_ip'",
-        f"select address from inventory_at({LAST_WEEK}) where state_name = 'shop'",
-        f"select {REFERENCES} and used_state_name = 'moved'",
-        f"{IMAGES} select ami from images where address like 'aws%' order by ami",
-        f"{IMAGES}, own as (select * from images) select ami from own where address > ''",
-        f"{IMAGES}, own as (select ami as image from images) table own",
-        f"{IMAGES} select address, count(*) from images group by address",
-        f"select * from (select {AMI} {SHOP} union all select {AMI} {SHOP}) as own",
-        f"select (select {AMI} {SHOP} and address = 'aws_instance.b') as ami",
-        f"select * from (select name, value {OUTPUTS}) as own",
-        f"select * from (select properties as everything {SHOP}) as own",
-        f"""select {CHANGES} and changes @> '[{{"path": "ami"}}]'""",
-        f"""select {CHANGES} and changes @> '[{{"path": "id", "new": "i-1"}}]'""",
-        f"select diff ->> 'old', diff ->> 'new' {DIFFS} and diff ->> 'path' = 'ami'",
-        f"select {DIFFS} and diff ->> 'path' = 'id' and diff ->> 'new' = 'i-1'",
-        f"select format('%s -> %s', diff ->> 'old', diff ->> 'new') {DIFFS}",
-        f"select address || ': ' || ({AMI}) {SHOP}",
-    ],
-)
+@pytest.mark.parametrize("sql", RIGHT)
 def test_a_query_that_meets_no_gap_passes(query, sql):
     done = query(sql)
     assert (done.exit_code, done.err) == (0, "")
@@ -268,3 +80,10 @@ def test_selecting_a_masked_value_is_no_failure(query):
     done = query(f"select {AMI} as ami {SHOP} order by address", "-format=csv")
     assert (done.exit_code, done.err) == (0, "")
     assert done.lines == ["ami", "(sensitive value)", "ami-2"]
+
+
+@pytest.mark.parametrize("form", ["table", "csv"])
+def test_a_parameter_is_a_mistake_in_the_query(query, form):
+    done = query("select $1", f"-format={form}")
+    assert done.exit_code == 1
+    assert "query_failed: line 1, column 8: a query cannot have parameters" in done.err

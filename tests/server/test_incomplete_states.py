@@ -30,7 +30,10 @@ def server(cluster: Cluster) -> Iterator[Server]:
         server.backend("vault").post(ENCRYPTED).raise_for_status()
         server.superuser.execute(
             "create view public.mine as select address from kl.resources;"
-            " grant select on public.mine to kl_analyst"
+            " grant select on public.mine to kl_analyst;"
+            " create function public.own_count() returns bigint"
+            " return (select count(attributes) from kl.resources);"
+            " grant execute on function public.own_count to kl_analyst"
         )
         yield server
 
@@ -60,7 +63,7 @@ def test_the_view_names_cause_objects_and_remedy(server: Server) -> None:
         ("select address from resources where attributes ->> 'size' = 'large'", BOTH),
         ("table inventory", BOTH),
         ("table inventory_history", BOTH),
-        ("table mine", BOTH),
+        ("table mine", [VAULT]),
         ("table resource_history", BOTH),
         ("table resource_changes", BOTH),
         ("table resource_references", BOTH),
@@ -100,7 +103,7 @@ def test_hidden_strings_that_a_query_does_not_read_cause_no_warning(server, sql)
         "select to_jsonb(i) from inventory as i",
         "select changes from resource_changes",
         "select address from resource_references",
-        "select address from mine",
+        "select address from mine, own_count()",
     ],
 )
 def test_a_query_that_may_read_hidden_strings_is_warned(server, sql):

@@ -1,6 +1,7 @@
 """A statement is told of the names that its objects lack or mask, and of nothing else."""
 
 import html
+import json
 from collections.abc import Iterator
 
 import pytest
@@ -297,6 +298,30 @@ def test_another_missing_relation_gets_no_advice(server):
 def test_an_error_at_a_no_break_space_has_its_position(server):
     error = error_of(server, "select '\xa0',\n1\xa0from\xa0inventory")
     assert "line 2, column 1: trailing junk" in error
+
+
+@pytest.mark.variant
+@pytest.mark.parametrize(
+    ("sql", "message"),
+    [
+        ("select 1 where 1 = $1", "line 1, column 20: a query cannot have parameters such as $1;"),
+        ("explain select $2", "line 1, column 16: a query cannot have parameters such as $1;"),
+        ("select * from", "line 1, column 14: syntax error at end of input"),
+        ("select (1\n", "line 1, column 10: syntax error at end of input"),
+        ("select 'é", """line 1, column 8: unterminated quoted string at or near "'é\""""),
+        ("select 1 /* a", 'line 1, column 10: unterminated /* comment at or near "/* a"'),
+        ("select 1) as a, (select 2", 'line 1, column 9: syntax error at or near ")"'),
+        ("selec * from states", 'line 1, column 1: syntax error at or near "selec"'),
+    ],
+)
+def test_an_error_is_about_the_users_own_text(server, sql, message):
+    assert json.loads(error_of(server, sql))["message"].startswith(message)
+    assert message in html.unescape(server.client.post("/ui/ask", data={"sql": sql}).text)
+
+
+@pytest.mark.variant
+def test_a_dollar_sign_in_a_string_is_no_parameter(server):
+    assert warnings_of(server, "select '$1', $a$ $2 $a$ -- $3") == []
 
 
 @pytest.fixture(scope="module")

@@ -173,11 +173,12 @@ def test_a_correct_query_gets_no_warning(server, query):
 
 
 @pytest.mark.variant
-def test_another_view_of_the_schema_may_read_anything(server):
+def test_another_view_of_the_schema_counts_as_its_text(server):
     server.superuser.execute(
         "create view types.own as table kl.inventory; grant select on types.own to kl_analyst"
     )
-    assert "legacy (no schema" in " ".join(warnings_of(server, "select address from types.own"))
+    assert "legacy (no schema" in " ".join(warnings_of(server, "select properties from types.own"))
+    assert warnings_of(server, "select address from types.own") == []
 
 
 @pytest.mark.variant
