@@ -444,6 +444,8 @@ create index events_migrate_idx on kl_internal.events (state_id, id) where kind 
 create index events_occurred_at_idx on kl_internal.events (occurred_at);
 create index events_planned_idx on kl_internal.events (state_id) where kind = 'lock' and (detail
         #>> '{lock,ID}'::text[]) is distinct from 'kl-migrate-has-not-finished';
+create index events_policy_idx on kl_internal.events (occurred_at) where kind = any
+        (array['refuse_apply', 'override_policy']);
 create index events_rare_idx on kl_internal.events (state_id, kind, occurred_at) where kind = any
         (array['backup', 'export', 'switch']);
 create index events_refusal_idx on kl_internal.events (state_id, md5(detail #>>

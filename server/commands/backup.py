@@ -158,7 +158,7 @@ async def _verify(conn: db.Connection) -> int:
         await conn.execute("analyze")
         corrupt = await db.fetch_value(
             conn,
-            "select string_agg(distinct s.state_name, ', ')"
+            "select string_agg(distinct s.short_name, ', ')"
             " from kl.states as s cross join lateral kl.verify_state(s.state) as v",
         )
         if corrupt:

@@ -1,4 +1,4 @@
-"""The latest changes of all states."""
+"""The latest changes of all states, and the refusals and overrides of enforced policies."""
 
 import re
 from contextlib import suppress
@@ -21,6 +21,18 @@ _CHANGES: Final = """
         p_limit => %(most)s, p_until_state_id => %(state_id)s,
         p_until_version_no => %(version_no)s, p_as_of => %(as_of)s
     ) as change
+"""
+# An event has the columns of a _Position, so that a page can end with one.
+_POLICY_EVENTS: Final = """
+    select
+        event.*, event.occurred_at as created_at, 0 as version_no, now() as read_at,
+        (select count(*) from kl.states as s where s.state_id = event.state_id) > 0 as has_page,
+        (
+            select run.invocation_id
+            from kl.apply_runs as run
+            where run.state_id = event.state_id and run.apply_id = event.apply_id
+        ) as invocation_id
+    from kl.list_policy_events(%(prefix)s, %(author)s, %(since)s, %(until)s, %(most)s) as event
 """
 
 
@@ -52,14 +64,14 @@ async def show_activity(reader: Reader, arguments: Arguments) -> Page:
             "is_first": "before" not in arguments,
             "next": None,
         }
-    changes = await reader.rows(
-        _CHANGES,
-        prefix=filters["prefix"],
-        author=filters["author"] or None,
-        since=since,
-        most=_PAGE_CHANGES + 1,
-        **position._asdict(),
-    )
+    given = position._asdict() | {
+        "prefix": filters["prefix"],
+        "author": filters["author"] or None,
+        "since": since,
+        "most": _PAGE_CHANGES + 1,
+    }
+    changes = await reader.rows(_CHANGES, **given) + await reader.rows(_POLICY_EVENTS, **given)
+    changes.sort(key=lambda row: row.created_at, reverse=True)
     has_more = len(changes) > _PAGE_CHANGES
     return "activity.html", {
         "changes": changes[:_PAGE_CHANGES],

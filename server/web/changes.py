@@ -11,11 +11,29 @@ from server.web.text import natural_key
 
 _MOST_OBJECTS: Final = 500
 _LISTED_VERSIONS: Final = 200
+_HISTORY: Final = """
+    select change.*
+    from kl.state_history(%(name)s, %(most)s) as change
+    where change.added is not null or not exists (
+        select
+        from kl.state_versions as v
+        where v.state_id = (select kl.state_id(%(name)s)) and v.version_no = change.version_no
+            and v.pruned
+        offset 0  -- by index
+    )
+"""
 _VERSION: Final = """
-    select v.*, a.*
+    select v.*, a.*, adjacent.*
     from kl.state_versions as v
+    cross join kl.adjacent_changes(%(name)s, kl.version_no(%(name)s, %(to)s)) as adjacent
     cross join kl.version_author(%(name)s, %(to)s) as a
     where v.state_id = kl.state_id(%(name)s) and v.version_no = kl.version_no(%(name)s, %(to)s)
+"""
+# For a change that is older than the listed ones.
+_SAVES: Final = """
+    select min(v.version_no) as first_no, max(v.version_no) as last_no, count(*) as saves
+    from kl.state_versions as v
+    where v.state_id = %(state_id)s and v.run_id = %(run_id)s
 """
 _IS_PRUNED: Final = """
     select
@@ -46,9 +64,7 @@ _AUTHORS: Final = """
 async def show_changes(reader: Reader, arguments: Arguments) -> Page:
     """Show the diff between two versions, by default the state's last change."""
     state = await reader.state(arguments.get("name"))
-    history = await reader.rows(
-        "select * from kl.state_history(%(name)s, %(most)s)", name=state.name, most=_LISTED_VERSIONS
-    )
+    history = await reader.rows(_HISTORY, name=state.name, most=_LISTED_VERSIONS)
     version = await reader.row(_VERSION, name=state.name, to=arguments.get("to", _last(history)))
     to = version.version_no
     place = next((i for i, change in enumerate(history) if change.version_no <= to), None)
@@ -60,6 +76,11 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
             before = change.from_version_no
             interleaved = to - before > change.versions
             pruned = interleaved and change.added is None and not change.encrypted
+    else:
+        run = await reader.row(_SAVES, state_id=state.state_id, run_id=version.run_id)
+        if run.last_no == to:
+            before = run.first_no - 1
+            interleaved = to - before > run.saves
     own = "@run" if interleaved else f"v{before}"
     given = {"name": state.name, "from": arguments.get("from", own), "to": f"v{to}"}
     pruned = "from" not in arguments and (
@@ -102,8 +123,6 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         "from": given["from"],
         "base": f"v{from_no}",
         "history": history,
-        "older": history[place + 1] if place is not None and place + 1 < len(history) else None,
-        "newer": history[place - 1] if place else None,
         "modules": modules,
         "objects": objects,
         "most_objects": _MOST_OBJECTS,

@@ -1,8 +1,11 @@
-"""Active locks and reservations."""
+"""Active locks and reservations, and the poll by which an open page follows an apply.
+
+A page carries a digest of the write locks and the latest writes. If a poll finds another digest,
+live.js reloads the page's content. The locks alone would miss an apply between two polls.
+"""
 
 import hashlib
 from typing import Any, Final
-from uuid import UUID
 
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
@@ -16,22 +19,47 @@ _HOLDERS: Final = """
     where %(state_id)s::uuid is null or h.state_id = %(state_id)s
     order by h.waits, h.since
 """
+_WRITES_OF_STATE: Final = """
+    select %(version_no)s as version_no, array(
+        select failed.apply_id from kl.failed_applies as failed where failed.state_id = %(state_id)s
+    ) as failures
+"""
+# Only recent rows are counted, so that a poll costs the same beside any number of states. The start
+# of their period is in the digest, so a page that has slept through a period is reloaded, too.
+_RECENT_WRITES: Final = """
+    with period as (
+        select date_bin('10 minutes', now(), timestamptz 'epoch') - interval '10 minutes' as start
+    )
+    select
+        extract(epoch from period.start) as start,
+        (select count(*) from kl.state_versions as v where v.created_at > period.start) as versions,
+        (
+            select count(run.finished_at)
+            from kl.apply_runs as run
+            where run.started_at > period.start - interval '1 hour'
+        ) as runs
+    from period
+"""
 
 
 async def show_locks(reader: Reader, arguments: Arguments) -> Page:
-    """Show only the section with the active locks. Open pages poll it."""
+    """Show only the section that open pages poll. With `quiet`, it has nothing but the digest."""
     name = arguments.get("name")
     state = await reader.state(name) if name else None
-    holders = await list_holders(reader, state.state_id if state else None)
-    return "locks.html", {"holders": holders, "locks_digest": digest_of(holders), "state": state}
+    watched = await watch(reader, state)
+    return "locks.html", watched | {"state": state, "quiet": "quiet" in arguments}
 
 
-async def list_holders(reader: Reader, state_id: UUID | None = None) -> list[Any]:
-    """Return the lock holders of one state, or of all states, followed by the waiting clients."""
-    return await reader.rows(_HOLDERS, state_id=state_id)
+async def watch(reader: Reader, state: Any = None) -> dict[str, Any]:  # noqa: ANN401 - a row
+    """Return the variables of polled_locks.html, for one state or for all.
 
-
-def digest_of(holders: list[Any]) -> str:
-    """Return a digest of the write locks. If a poll finds another, live.js reloads the content."""
+    Call this before reading the page's content, so that the next poll notices a write in between.
+    """
+    holders = await reader.rows(_HOLDERS, state_id=state and state.state_id)
+    if state:
+        writes = await reader.row(_WRITES_OF_STATE, **state._asdict())
+    else:
+        writes = await reader.row(_RECENT_WRITES)
     writers = [(each.lock_id, each.writes) for each in holders if each.writes and not each.waits]
-    return hashlib.sha256(repr(writers).encode()).hexdigest()[:16]
+    digest = hashlib.sha256(repr((writers, writes)).encode()).hexdigest()[:16]
+    return {"holders": holders, "digest": digest}

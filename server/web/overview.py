@@ -4,7 +4,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from server.web import pictures
-from server.web.locks import digest_of, list_holders
+from server.web.locks import watch
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import read_number
@@ -36,7 +36,13 @@ _HISTORY: Final = """
                 when h.run_id ~ '^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$' then h.run_id::uuid
             end
         offset 0  -- by index: the view computes its status, so it would read all runs
-    ) as failed
+    ) as failed, h.added is null and exists (
+        select
+        from kl.state_versions as v
+        where v.state_id = (select kl.state_id(%(name)s)) and v.version_no = h.version_no
+            and v.pruned
+        offset 0  -- by index
+    ) as pruned
     from (
         select h.*, row_number() over (order by h.version_no desc) as place
         from kl.state_history(%(name)s, %(most)s) as h
@@ -77,20 +83,17 @@ _READS: Final = """
 async def show_state(reader: Reader, arguments: Arguments) -> Page:
     """Show a state's failures, locks, resources, recent changes, outputs and readers."""
     state = await reader.state(arguments.get("name"))
+    watched = await watch(reader, state)
     since = datetime.now(UTC) - timedelta(days=SHOWN_DAYS)
     history = await reader.rows(
         _HISTORY, name=state.name, most=_ALL_CHANGES, first=0, detailed=_LISTED_CHANGES
     )
-    # Read these before the map, so that the next poll notices a lock that changes in between.
-    holders = await list_holders(reader, state.state_id)
     groups = []
     if not state.encrypted:
         groups = await reader.rows("select * from kl.count_resources(%(name)s)", name=state.name)
     shown = {"state_id": state.state_id}
-    return "state.html", {
+    return "state.html", watched | {
         "state": state,
-        "holders": holders,
-        "locks_digest": digest_of(holders),
         "failed_applies": await reader.rows(
             "select * from kl.failed_applies as a where a.state_id = %(state_id)s", **shown
         ),
@@ -124,9 +127,9 @@ async def first_readers(reader: Reader, name: str) -> list[Any]:
 async def unlinked_readers(reader: Reader) -> list[str]:
     """Return the states that read another backend, where no import shows which state that is."""
     rows = await reader.rows_everywhere(
-        "select distinct r.state_name from kl.unlinked_reads as r order by r.state_name"
+        "select distinct r.short_name from kl.unlinked_reads as r order by r.short_name"
     )
-    return [row.state_name for row in rows]
+    return [row.short_name for row in rows]
 
 
 async def show_history(reader: Reader, arguments: Arguments) -> Page:

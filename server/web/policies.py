@@ -7,8 +7,10 @@ from pyengine._policies.messages import CheckRequest, CheckResponse
 from pyengine.errors import KilolockError
 from server.web.reader import Reader
 from server.web.routing import Arguments, DeferredPage, Page
+from server.web.text import read_number
 
 _SHOWN_VIOLATIONS: Final = 100
+_ENVIRONMENT: Final = "select distinct p.environment from kl.list_policies(%(environment)s) as p"
 
 
 class Audit(NamedTuple):
@@ -26,9 +28,13 @@ async def show_policies(reader: Reader, arguments: Arguments) -> Page | Deferred
     stored = await reader.rows("select p.* from kl.list_policies() as p")
     environments = sorted({policy.environment for policy in stored})
     chosen = arguments.get("environment", "")
+    audited = environments
+    if chosen:  # this raises an error for an environment that is unknown, or hidden from the caller
+        rows = await reader.rows(_ENVIRONMENT, environment=chosen)
+        audited = [row.environment for row in rows]
 
     async def run() -> Page:
-        audits = [await _audit(reader, name) for name in environments if chosen in ("", name)]
+        audits = [await _audit(reader, name) for name in audited]
         return "policies.html", {
             "environments": environments,
             "chosen": chosen,
@@ -36,6 +42,8 @@ async def show_policies(reader: Reader, arguments: Arguments) -> Page | Deferred
             "results": [result for audit in audits for result in audit.results],
             "statements": {(each.environment, each.name): each.statement for each in stored},
             "most": _SHOWN_VIOLATIONS,
+            "paged_policy": arguments.get("policy"),
+            "skipped": read_number(arguments.get("skip")),
         }
 
     return run

@@ -66,14 +66,18 @@ def render(
     """Return the response for a template."""
     settings = request.app.ctx.settings
     query = f"?{request.query_string}" if request.query_string else ""
+    header = getattr(request.ctx, "header", None)  # from routing.py, if the caller is known
     values = {
-        "caller": None,
-        "drift_count": 0,
+        "caller": header and (header.person or header.token_name),
+        "drift_count": header and header.drift_count,
         "invalid": None,
-        "is_limited": False,
+        "is_limited": header and not header.views_all_states,
+        "may_view": not header or header.may_view,
+        "may_query": not header or header.may_query,
         "here": request.path + query,
         "lacks_database": getattr(request.ctx, "lacks_database", False),
         "origin": base_url(request),
+        "quiet": False,
         "section": "",
         "single_sign_on": settings.auth == "database" and settings.public_url,
         "signed_in": bool(request.cookies.get(COOKIE)) and status != 401,
@@ -98,12 +102,13 @@ def show_error(request: Request, error: Exception) -> HTTPResponse:
         status, message = error.status_code, str(error)
     heading = _HEADINGS.get(status, "The request failed")
     # A link from another site is rejected, so offer the same link from our own origin.
-    linked = request.headers.get("sec-fetch-mode") == "navigate" and request.method == "GET"
+    is_link = request.headers.get("sec-fetch-mode") == "navigate" and request.method == "GET"
+    is_foreign = request.headers.get("sec-fetch-site") in ("cross-site", "same-site")
     return render(
         request,
         "error.html",
         status,
         heading=heading,
         message=message,
-        linked=linked and status == 403,
+        linked=is_link and is_foreign,
     )

@@ -6,6 +6,7 @@ from urllib.parse import parse_qs
 
 from sanic import HTTPResponse, Request
 
+from pyengine.errors import KilolockError
 from server.bodies import read_body
 from server.readers import ReaderPool
 from server.web.compression import compressed
@@ -22,6 +23,7 @@ _HEADER: Final = """
     ) as drift_count
     from kl.describe_caller() as caller
 """
+_CALLER: Final = "select caller.*, null as drift_count from kl.describe_caller() as caller"
 # Without state:view, SQL views are merely empty. In that case the function raises the error.
 _REQUIRE_VIEW: Final = "select from kl.list_states() where not exists (select from kl.states)"
 
@@ -58,16 +60,18 @@ async def _respond(
         return await view(reader, arguments), await reader.row(_HEADER)
 
     state = arguments.get("state") or arguments.get("name") or None
-    page, header = await with_reader(readers, request, state, read)
+    try:
+        page, request.ctx.header = await with_reader(readers, request, state, read)
+    except KilolockError as exc:
+        if exc.http_status in (400, 403, 404):  # the error page names the user, too
+            request.ctx.header = await with_reader(
+                readers, request, None, lambda reader: reader.row(_CALLER)
+            )
+        raise
     if isinstance(page, Download):
         return page
     template, values = await page() if callable(page) else page
-    shared = {
-        "caller": header.person or header.token_name,
-        "drift_count": header.drift_count,
-        "is_limited": not header.views_all_states,
-    }
-    return await compressed(request, render(request, template, **shared | values))
+    return await compressed(request, render(request, template, **values))
 
 
 async def read_arguments(request: Request) -> Arguments:

@@ -18,7 +18,7 @@ _RUNS: Final = """
     with roots as (
         -- kl may plan a root module more than once, and the latest run has the result.
         select distinct on (run.invocation_id, run.state_id, run.root)
-            run.invocation_id, run.state_id, run.state_name, run.started_at, run.actor, run.status,
+            run.invocation_id, run.state_id, run.short_name, run.started_at, run.actor, run.status,
             run.result, run.error_summary, run.resources_applied, run.git_commit, run.reviewed,
             run.branch, run.pull_request, run.person
         from kl.apply_runs as run
@@ -35,7 +35,7 @@ _RUNS: Final = """
         select
             root.invocation_id,
             (array_agg(root.state_id) filter (where root.is_worst))[1] as state_id,
-            min(root.state_name) filter (where root.is_worst) as state_name,
+            min(root.short_name) filter (where root.is_worst) as short_name,
             min(root.started_at) as started_at,
             min(root.actor) as actor,
             array_agg(root.result) as results,
@@ -54,7 +54,7 @@ _RUNS: Final = """
         )
         union all
         select
-            null, run.state_id, run.state_name, run.started_at, run.actor, array[run.status],
+            null, run.state_id, run.short_name, run.started_at, run.actor, array[run.status],
             run.error_summary, run.resources_changed, null, null, null, null, null
         from kl.refresh_runs as run
         where run.started_at > %(since)s and %(only)s in ('', 'refresh', run.status)
@@ -73,6 +73,7 @@ _ROOTS: Final = """
             select version.version_no
             from kl.state_versions as version
             where version.state_id = root.state_id and version.version_id = root.to_version_id
+                and not version.pruned and version.state_deleted_at is null
         ) as version_no
     from (
         select distinct on (run.state_id, run.root) run.*

@@ -2,6 +2,8 @@
 
 from typing import Final
 
+from psycopg.sql import SQL
+
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import ROOT, natural_key, read_number
@@ -62,6 +64,13 @@ _NAMED_STATES: Final = """
     order by s.short_name collate "C"
     limit 8
 """
+# An empty result offers this query.
+_WIDER: Final = SQL("""\
+-- valid_to is null if an object still has these attributes. Masked values are not searched.
+select state_name, address, valid_from, valid_to, state_id
+from inventory_history
+where address || ' ' || attributes::text ilike all (like_patterns({terms})){of_state}
+order by valid_from desc""")
 
 
 async def show_search(reader: Reader, arguments: Arguments) -> Page:
@@ -80,11 +89,13 @@ async def show_search(reader: Reader, arguments: Arguments) -> Page:
         named = await reader.rows(_NAMED_STATES, terms=terms)
     total, facets = (rows[0].total, rows[0].facets) if rows else (0, [])
     facets.sort(key=lambda facet: (-facet["resources"], natural_key(facet["value"])))
+    of_state = SQL("\n    and state_id = {}").format(str(state.state_id)) if state else SQL("")
     return "search.html" if state is None else "resources.html", {
         "state": state,
         "terms": terms,
         "chosen": {"q": terms, "partial": int(partial)} | chosen,
         "named": named,
+        "wider_query": _WIDER.format(terms=terms, of_state=of_state).as_string(),
         "warnings": await reader.find_gaps() if terms and not rows and not state else [],
         "total": total,
         "rows": rows,

@@ -3,7 +3,7 @@
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from server.web.locks import digest_of, list_holders
+from server.web.locks import watch
 from server.web.overview import SHOWN_DAYS
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
@@ -142,6 +142,7 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
             " put - before it for descending order"
         )
         sort = ""
+    watched = await watch(reader)
     query = _matches_query(sort or "name")
     matches = await reader.row(query, rows=_PAGE_STATES, skip=skipped, **filters)
     if skipped and not matches.page:
@@ -154,12 +155,9 @@ async def show_states(reader: Reader, arguments: Arguments) -> Page:
         if change.created_at:
             known.append(change)
     await reader.rows(_SET_LOCAL, value="")
-    holders = await list_holders(reader)
-    return "states.html", {
+    return "states.html", watched | {
         "status": 400 if invalid else 200,
         "invalid": invalid,
-        "holders": holders,
-        "locks_digest": digest_of(holders),
         "states": await reader.rows(_STATES, ids=matches.page),
         "stopped_mirrors": await reader.rows(_STOPPED_MIRRORS),
         "source_locks": [lock.name for lock in await reader.rows(_SOURCE_LOCKS)],

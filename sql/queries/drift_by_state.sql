@@ -5,8 +5,9 @@ select
     count(*) filter (where d.drift_kind = 'changed') as changed,
     count(*) filter (where d.drift_kind = 'deleted') as deleted,
     count(*) filter (where d.is_older) as older,
-    max(d.detected_at) as last_detected_at
+    max(d.detected_at) as last_detected_at,
+    d.short_name
 from kl.drift as d
 where d.drift_kind in ('changed', 'deleted')
-group by d.state_name
-order by count(*) desc, d.state_name;
+group by d.short_name, d.state_name
+order by count(*) desc, d.short_name;

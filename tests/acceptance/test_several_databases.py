@@ -106,7 +106,7 @@ def test_lists_have_the_states_of_all_databases(split: Split) -> None:
     assert {found["name"] for found in listed} == names
     page = client.get("/ui", headers=headers).text
     metrics = client.get("/metrics", headers=headers).text
-    for view in ("drift", "outputs", "versions", "find", "runs"):
+    for view in ("drift", "outputs", "versions", "find", "runs", "activity", "held"):
         assert client.get(f"/ui/{view}", headers=headers).status_code == 200
     for name in names:
         assert f'href="/ui/state?name={quote(name, safe="")}"' in page

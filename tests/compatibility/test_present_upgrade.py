@@ -21,9 +21,10 @@ _QUERIES = (
     "select * from kl.stale_states('0')",
     "select * from kl.stale_states('1 day')",
     "select to_jsonb(freshness) - 'age' from kl.freshness",
-    "select * from kl.drift_history",
-    "select * from kl.list_findings(null, true)",
-    "select * from kl.list_drift('drifted')",
+    # The earlier release lacks the column short_name.
+    "select to_jsonb(found) - 'short_name' from kl.drift_history as found",
+    "select to_jsonb(found) - 'short_name' from kl.list_findings(null, true) as found",
+    "select to_jsonb(found) - 'short_name' from kl.list_drift('drifted') as found",
     # The help of the metric for locks has gained a kind of lock.
     (
         "select name, replace(help, 'manual locks, ', ''), labels, value from kl.metrics()"

@@ -20,7 +20,7 @@ document.addEventListener("htmx:finally:request", ({ target: section, detail: { 
     heading.id = "locks-title"
     heading.textContent = "Active locks"
     section.replaceChildren(heading, note(`The locks are unknown, because the server ${cause}.`, true))
-  } else if (section.dataset.drawn && section.dataset.drawn !== digest) {
+  } else if (section.dataset.drawn !== digest) {
     htmx.ajax("GET", location.href, { target: "main", select: "main", swap: "outerMorph" })
   }
 })
@@ -41,16 +41,24 @@ async function fetchResult(form, signal) {
   }
 }
 
-// The SQL last typed in this tab. It outlasts a reload that fails or leads to the sign-in form,
-// which the history entry does not.
-function draft(sql) {
+// Typed SQL is kept only in the tab's session storage. A URL would be too short, and reach logs, and
+// a sign-out could not clear the browser's history entries. Such an entry has only a key.
+function draft(key, sql) {
   try {
-    if (sql !== undefined) sessionStorage.sql = sql
-    return sessionStorage.sql ?? ""
+    if (sql !== undefined) sessionStorage[`sql ${key}`] = sql
+    return sessionStorage[`sql ${key}`]
   } catch {
-    return "" // the browser blocks session storage
+    return undefined // the browser blocks session storage
   }
 }
+
+const signOuts = new BroadcastChannel("sign-out") // reaches the other tabs
+signOuts.onmessage = () => sessionStorage.clear()
+document.addEventListener("submit", ({ target }) => {
+  if (!target.matches("[data-sign-out]")) return
+  signOuts.postMessage("")
+  sessionStorage.clear()
+})
 
 function runQueriesInPlace(form) {
   const box = form.elements.sql
@@ -64,13 +72,15 @@ function runQueriesInPlace(form) {
     document.getElementById("outdated").hidden = !isOutdated
   }
 
-  // The SQL is kept in the browser's history entry. A URL would be too short, and reach logs.
-  box.value = history.state?.sql ?? (location.search ? box.value : draft())
+  // The latest draft outlasts a reload that fails or leads to the sign-in form, unlike the key.
+  const key = history.state?.key ?? Date.now()
+  box.value = draft(key) ?? (location.search ? box.value : (draft("latest") ?? box.value))
   markOutdated()
   box.addEventListener("input", () => {
     markOutdated()
-    history.replaceState({ sql: box.value }, "")
-    draft(box.value)
+    history.replaceState({ key }, "")
+    draft(key, box.value)
+    draft("latest", box.value)
   })
 
   form.addEventListener("submit", async (event) => {
@@ -79,7 +89,8 @@ function runQueriesInPlace(form) {
     const { signal } = (running = new AbortController())
     if (box.value.trim() !== box.defaultValue.trim()) {
       // The page is not about the saved query or the link any more.
-      history.replaceState({ sql: box.value }, "", form.action)
+      history.replaceState({ key }, "", form.action)
+      draft(key, box.value)
       document.querySelector(".sidebar-layout [aria-current]")?.removeAttribute("aria-current")
       document.title = "Query · Kilolock"
     }

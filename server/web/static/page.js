@@ -17,7 +17,7 @@ const KEYS = {
   "j k": "Select the next or previous row",
   Enter: "Open the selected row",
   "[ ]": "Previous or next version or page",
-  "g s": "Go to States (g a: Activity, g i: Inventory, g r: Runs, g d: Drift, g p: Policies, g o: Dependencies, g v: Versions, g q: Query)",
+  ...Object.fromEntries(all(".top nav a").map((link) => [`g ${link.dataset.key}`, `Go to ${link.firstChild.data}`])),
   t: "Switch between the light and dark theme",
   Esc: "Close this dialog",
 }

@@ -41,12 +41,7 @@ as $$
 declare
     v_grants kl_internal.access_grant[] := kl_internal.require_permission('state:view');
 begin
-    if not exists (
-        select
-        from unnest(v_grants) as g
-        where g.permissions && '{state:view,admin}' and g.environment_ids is null
-            and g.state_prefix is null
-    ) then
+    if not kl_internal.may_query(v_grants) then
         raise exception using
             errcode = 'KL102',
             message = 'SQL queries need the permission state:view or admin for the whole '
@@ -65,6 +60,20 @@ A token that is limited to an environment, a prefix or a slice is refused, becau
 escape the limit by clearing the setting that holds the token.
 Raises: KL101, KL102.
 Tags: private.';
+
+-- Whether one of these grants allows SQL queries through the server.
+create or replace function kl_internal.may_query(p_grants kl_internal.access_grant[])
+returns boolean
+language sql immutable
+set search_path = pg_catalog, pg_temp
+as $$
+    select exists (
+        select
+        from unnest(p_grants) as given
+        where given.permissions && '{state:view,admin}' and given.environment_ids is null
+            and given.state_prefix is null and given.slice is null
+    );
+$$;
 
 create or replace function kl.touch_token(p_finishing boolean default false)
 returns text

@@ -52,7 +52,7 @@ select
     history.state_name, history.address, history.deposed_key, history.type, history.drift_kind,
     history.is_older, history.changes, history.current_attributes, history.previous_attributes,
     history.detected_at, history.detected_at_serial, history.detected_at_version_id,
-    history.refresh_run_id, history.state_id, history.path
+    history.refresh_run_id, history.state_id, history.path, history.short_name
 from kl.drift_history as history
 where history.settled_at is null;
 
@@ -73,6 +73,7 @@ comment on column kl.drift.is_older is
 'Whether an apply has left all of this drift in place, or only saved it in the state.';
 comment on column kl.drift.state_id is 'The ID of the state. Join views on it.';
 comment on column kl.drift.state_name is 'The name of the state within its environment.';
+comment on column kl.drift.short_name is 'The name that commands and functions accept.';
 comment on column kl.drift.address is 'The address of the resource instance.';
 comment on column kl.drift.deposed_key is 'Null for the current object of the address.';
 comment on column kl.drift.type is 'The resource type, such as aws_instance.';
@@ -114,7 +115,12 @@ select
     drift.ended_by as settled_by, drift.ended_at as settled_at,
     case when drift.settled_by <> 'accepted' then drift.settled_no end as settled_version_no,
     coalesce(drift.actor, settled_in.actor) as settled_actor, drift.reason, state.id as state_id,
-    drift.path
+    drift.path,
+    (
+        select environment.state_prefix
+        from kl_internal.named_environments as environment
+        where environment.id = state.environment_id
+    ) || state.name as short_name
 from kl_internal.permitted_states as state
 join (
     -- Report the open drift of a deleted state as ended at the state's deletion. It has a branch of
@@ -147,6 +153,7 @@ comment on view kl.drift_history is
 
 Secrets are masked. refresh_run_id: null if kl apply found the change, or if it came from a state
 file that was uploaded as a refresh.';
+comment on column kl.drift_history.short_name is 'The name that commands and functions accept.';
 comment on column kl.drift_history.changes is
 'The attributes that differ: [{"path", "old", "new"}]. Null for a deleted object.';
 comment on column kl.drift_history.previous_attributes is

@@ -119,7 +119,8 @@ declare
     v_state  text;
     v_holder text;
 begin
-    select s.name, coalesce(nullif(r.info ->> 'Who', ''), r.principal) into v_state, v_holder
+    select kl_internal.short_name(s), coalesce(nullif(r.info ->> 'Who', ''), r.principal)
+    into v_state, v_holder
     from kl_internal.reservations as r
     join kl_internal.states as s on s.id = r.state_id
     where s.environment_id = p_environment_id and not r.waits

@@ -45,7 +45,7 @@ begin
         if kl_internal.needs_exact_versions() or kl_internal.read_time(p_version) is null then
             return kl_internal.find_clear_version(p_state, p_version);
         end if;
-        perform kl_internal.warn_of_omission(p_state.name, 'encrypted');
+        perform kl_internal.warn_of_omission(kl_internal.short_name(p_state), 'encrypted');
         return null;
     end if;
     return v_no;
@@ -73,7 +73,7 @@ begin
     into v_cause
     from kl_internal.version_of(p_state.id, greatest(p_no, 1)) as version;
     if v_cause is not null then
-        perform kl_internal.warn_of_omission(p_state.name, v_cause);
+        perform kl_internal.warn_of_omission(kl_internal.short_name(p_state), v_cause);
     end if;
     return v_cause is null;
 end;

@@ -9,7 +9,13 @@ with (security_barrier)
 as
 select
     read.state_id, read.state_name, read.address, read.attributes ->> 'backend' as backend,
-    kl_internal.read_location(jsonb_build_object('attributes', read.attributes), null) as location
+    kl_internal.read_location(jsonb_build_object('attributes', read.attributes), null) as location,
+    (
+        select environment.state_prefix
+        from kl_internal.states as state
+        join kl_internal.named_environments as environment on environment.id = state.environment_id
+        where state.id = read.state_id
+    ) || read.state_name as short_name
 from kl_internal.external_readers as read
 where not (select kl_internal.imports_by_location()) ? read.reads_location::text;
 
@@ -20,6 +26,7 @@ They read another backend, at a location from which no visible state of their da
 imported. location: s3://BUCKET/KEY, gs://BUCKET/KEY, azurerm://ACCOUNT/CONTAINER/KEY,
 tfe://HOST/ORGANIZATION/WORKSPACE, gitlab://HOST/PROJECT/NAME or an absolute path, and null for any
 other backend.';
+comment on column kl.unlinked_reads.short_name is 'The name that commands and functions accept.';
 
 -- The current terraform_remote_state data sources that have no Kilolock URL.
 create or replace view kl_internal.external_readers as

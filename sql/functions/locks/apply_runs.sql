@@ -30,7 +30,12 @@ select
         coalesce(r.source #>> '{work,pull_request,url}', r.info #>> '{pull_request,url}')
     ) as pull_request_url,
     nullif(r.source -> 'uncommitted', 'null') <> '[]' as has_uncommitted_edits,
-    r.person
+    r.person,
+    (
+        select environment.state_prefix
+        from kl_internal.named_environments as environment
+        where environment.id = s.environment_id
+    ) || s.name as short_name
 from kl_internal.run_results as r
 join kl_internal.permitted_states as s on s.id = r.state_id
 cross join lateral (
@@ -53,8 +58,10 @@ comment on view kl.apply_runs is
 committing single resources), finished or not.
 
 kl apply -recursive has a row for each root module that it did not skip. If kl planned a root module
-more than once, the latest row has its result. The values of lane and all later columns, except
-person, are reported by the client. kl state edit does not count as an apply, and has no row.';
+more than once, the latest row has its result. The values of the columns from lane to
+has_uncommitted_edits are reported by the client. kl state edit does not count as an apply, and has
+no row.';
+comment on column kl.apply_runs.short_name is 'The name that commands and functions accept.';
 comment on column kl.apply_runs.status is
 'running, committed, failed, aborted or expired. expired: the client has reported no result, and was
 probably killed. Its lease has ended, or its lock was released: by force, or over a minute ago.';

@@ -14,7 +14,12 @@ select
         select scope.address from kl_internal.held_scopes('{}', held.reads) as scope
     ) as reads,
     held.waits, held.created_at as since, held.expires_at,
-    kl_internal.lock_reason(held.info) as reason, held.author, held.is_scoped
+    kl_internal.lock_reason(held.info) as reason, held.author, held.is_scoped,
+    (
+        select environment.state_prefix
+        from kl_internal.named_environments as environment
+        where environment.id = state.environment_id
+    ) || state.name as short_name
 from kl_internal.credited_reservations as held
 join kl_internal.visible_states as state on state.id = held.state_id
 where held.expires_at is null or held.expires_at > clock_timestamp();
@@ -28,6 +33,7 @@ expire. reason: why a user has locked the state with kl lock; null for any other
 who: the name in the lock, which for Terraform is the system user. author: the name under which the
 history shows the holder''s writes. is_scoped: slice is the temporary slice of a scoped plan or
 apply.';
+comment on column kl.holders.short_name is 'The name that commands and functions accept.';
 
 -- Each reservation with its author. The order of the names is that of kl_internal.actor.
 create or replace view kl_internal.credited_reservations as

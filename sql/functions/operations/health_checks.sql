@@ -134,7 +134,7 @@ as $$
     select
         'warning', format(
             '%s has locked %s since %s; if the lock is stale, release it',
-            coalesce(nullif(r.info ->> 'Who', ''), r.principal), s.name,
+            coalesce(nullif(r.info ->> 'Who', ''), r.principal), kl_internal.short_name(s),
             to_char(r.created_at, 'YYYY-MM-DD HH24:MI')
         ),
         format(
@@ -169,7 +169,9 @@ language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
     select
-        'critical', format('%s v%s is corrupt: %s', state.name, state.version_no, found.problem),
+        'critical', format(
+            '%s v%s is corrupt: %s', kl_internal.short_name(state), state.version_no, found.problem
+        ),
         format('kl verify %s', kl_internal.shell_word(kl_internal.short_name(state)))
     from kl_internal.states as state
     left join lateral kl_internal.version_of(state.id, state.version_no) as version on true
@@ -203,7 +205,7 @@ as $$
     select
         'warning', format(
             'slice "%s" of %s writes output %s, which belongs to slice "%s"; rename one of them',
-            c.slice, s.name, c.output, c.owner
+            c.slice, kl_internal.short_name(s), c.output, c.owner
         ),
         format('kl status %s', kl_internal.shell_word(kl_internal.short_name(s)))
     from kl_internal.states as s
@@ -241,7 +243,7 @@ as $$
     select
         'warning', format(
             '%s v%s was stored, but the update of its drift failed',
-            state.name, state.drift_failed_no
+            kl_internal.short_name(state), state.drift_failed_no
         ),
         format('kl refresh %s', kl_internal.shell_word(kl_internal.short_name(state)))
     from kl_internal.states as state

@@ -12,7 +12,12 @@ select
     nullif(r.slice, '') as slice,
     -- Also count a successful run that wrote no version as a dry run: some stored dry runs lack
     -- the flag.
-    r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run
+    r.dry_run or (r.status = 'succeeded' and r.to_no is null) as dry_run,
+    (
+        select environment.state_prefix
+        from kl_internal.named_environments as environment
+        where environment.id = s.environment_id
+    ) || s.name as short_name
 from kl_internal.permitted_states as s
 join kl_internal.refresh_runs as r on r.state_id = s.id
 left join kl_internal.state_versions as f on f.state_id = r.state_id and f.version_no = r.from_no
@@ -33,3 +38,4 @@ resources_changed: changes of every kind, including deletions. id and created_at
 refresh_run_id and started_at. slice: null if the refresh read the whole state. The status
 superseded means that nothing was stored, because the state is a mirror, and the original in the
 other backend was newer or locked.';
+comment on column kl.refresh_runs.short_name is 'The name that commands and functions accept.';

@@ -1,0 +1,45 @@
+"""Commands name a state of another environment so that the name leads back to that state."""
+
+import json
+import shlex
+
+import pytest
+
+from tests.support.documents import lock_info
+from tests.support.findings import Team, aws
+from tests.support.service import running_server
+
+pytestmark = pytest.mark.variant
+
+
+@pytest.fixture
+def twin(newest_cluster, kl, monkeypatch):  # noqa: ARG001 - it clears the variables first
+    """A drifted state in a second environment, whose namesake in the default one has no drift."""
+    with newest_cluster.clone() as database, running_server(database) as server:
+        monkeypatch.setenv("KL_DATABASE_URL", database.conninfo())
+        lab = server.call("create_environment", workspace="default", name="lab")
+        for name in ("twin", f"{lab}/twin"):
+            team = Team(server.backend(name))
+            team.apply(aws("aws_instance.web", instance_type="small"))
+        team.refresh(aws("aws_instance.web", instance_type="large"))
+        yield team.backend
+
+
+def test_each_list_has_the_name_that_commands_accept(kl, twin):
+    assert twin.name in kl("drift").lines[-1].split()
+    assert kl("drift", "-format=csv").lines[-1].startswith(f"{twin.name},")
+    (row,) = json.loads(kl("drift", "-json").out)
+    assert (row["state"], row["state_name"]) == (twin.name, "twin")
+    for command in (["list"], ["find", "web"]):
+        assert twin.name in kl(*command).out.decode().split(), command
+
+    (advice,) = [line for line in kl("drift").err.splitlines() if "to accept" in line]
+    accepted = kl(*shlex.split(advice.partition(": kl ")[2]))
+    assert accepted.lines == [f"{twin.name}: accepted 1 change"]
+
+    twin.lock(lock_info("forgotten")).raise_for_status()
+    age = "update kl_internal.reservations set created_at = now() - interval '2 days' returning 1"
+    twin.server.rows(age)
+    checks = twin.server.rows("select message, command from kl.health_checks()")
+    (message,) = [text for text, command in checks if command == f"kl unlock {twin.name} forgotten"]
+    assert twin.name in message.split()
