@@ -77,7 +77,6 @@ def test_query(reader: Reader, server: Server) -> None:
         free.bind(("127.0.0.1", 0))
         reader.here["--sql-port 5433"] = f"--sql-port {free.getsockname()[1]}"
     reader.read("docs/query/query-warnings.md")
-    reader.read("docs/query/query-rules.md")
     reader.read("docs/query/sql-queries.md")
 
 
@@ -180,7 +179,7 @@ def test_refresh(reader: Reader, server: Server, tmp_path: Path) -> None:
 def test_outputs(reader: Reader, server: Server) -> None:
     sample.add_buckets(server, "network/prod")
     reader.administrate()
-    reader.read("docs/query/outputs.md")
+    reader.read("docs/plan-and-apply/outputs.md")
 
 
 @pytest.mark.slow

@@ -1,5 +1,5 @@
 -- Read the account and the region from an object's own attributes, for AWS, Azure and Google.
--- Callers must pass masked attributes. docs/query/inventory.md has the rules for users.
+-- Callers must pass masked attributes.
 --
 -- In doubt, these functions return null. A wrong result is worse, because it also stops the other
 -- objects of the provider configuration from inferring their location (agreed_locations.sql). A

@@ -1,5 +1,5 @@
 -- Read an object's effective tags or labels, which include the provider's default tags. Callers
--- must pass masked attributes. docs/query/inventory.md has the rules for users.
+-- must pass masked attributes.
 
 -- The tags as a JSON object. Null unless kl_internal.tags_status is "known".
 create or replace function kl_internal.object_tags(p_type text, p_attributes jsonb)
