@@ -182,6 +182,7 @@ class Places:
                 max_size=self._max_size,
                 max_waiting=self.main.max_waiting,
                 timeout=_TIMEOUT_SECONDS,
+                application_name=self.main.application_name,
             )
         await self._others[conninfo].open_later()
         return self._others[conninfo]

@@ -27,6 +27,7 @@ from msgspec import Struct
 from pyengine import _statements, db
 from pyengine._query_file import Answer, Column, QueryFile
 from pyengine._statements.parsing import read_statement
+from pyengine.cache_progress import explaining_timeouts
 from pyengine.db import session
 from pyengine.errors import KilolockError
 from pyengine.settings import DEFAULT_QUERY_SECONDS
@@ -184,6 +185,11 @@ class QueryDoor:
 
     @asynccontextmanager
     async def _transaction(self) -> AsyncIterator[db.Connection]:
+        async with explaining_timeouts(self._new_session), self._new_session() as conn:
+            yield conn
+
+    @asynccontextmanager
+    async def _new_session(self) -> AsyncIterator[db.Connection]:
         if self._conninfo is None:
             raise KilolockError(
                 "query_door_closed",

@@ -66,6 +66,7 @@ class Reader:
             raise KilolockError(
                 "query_busy",
                 f"a query took longer than {seconds:g} s; try again, or raise KL_QUERY_SECONDS",
+                sqlstate=exc.sqlstate,
             ) from exc
         return await cursor.fetchall()
 
@@ -150,11 +151,12 @@ async def with_reader(
         reader = partial(Reader, request=request, is_placed=database is not places.main)
         return await database.run(lambda conn: work(reader(conn)), caller, read_only=True)
 
-    if readers.replica:
-        try:
-            async with following(readers.replica, places.main, caller) as conn:
-                return await work(Reader(conn, request))
-        except KilolockError as exc:
-            if exc.code == "query_busy":  # it would be as slow on the primary
-                raise
-    return await places.run(state, caller, read)
+    async with readers.explaining_timeouts(caller):
+        if readers.replica:
+            try:
+                async with following(readers.replica, places.main, caller) as conn:
+                    return await work(Reader(conn, request))
+            except KilolockError as exc:
+                if exc.code == "query_busy":  # it would be as slow on the primary
+                    raise
+        return await places.run(state, caller, read)

@@ -15,6 +15,7 @@ _OPERATIONAL: Final = (
     *("sensitive_marks", "state_locks", "state_sizes", "state_sources", "unlinked_reads"),
     *("listing_gaps", "resource_runs", "shared_parents", "tolerated_fields", "unmanaged_rules"),
     *("reporting_fields", "examined_providers", "independent_types", "output_clashes"),
+    "cache_progress",
 )
 
 VIEWS: Final = """

@@ -23,7 +23,7 @@ declare
     v_by_state constant text[] := '{
         states, state_versions, state_sizes, state_sources, state_locks, freshness, outputs,
         check_results, resource_dependencies, apply_runs, failed_applies, refresh_runs,
-        root_modules, module_calls, provider_versions, resource_runs, activity
+        root_modules, module_calls, provider_versions, resource_runs, activity, cache_progress
     }';
     -- A row of these views depends on two states, so the statement must limit both.
     v_of_pairs constant text[] := '{resource_references, duplicate_resources}';
