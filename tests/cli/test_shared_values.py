@@ -718,8 +718,22 @@ def test_copies_of_a_data_source_that_ask_the_same_are_compared(
         return hashes(COPIES % argument, edit, f"{module}.T.x", data=data)
 
     own = run('module.m["c"]', "old")
-    assert differences(own, run(bobs, "new")) == ({"module.m.data.t.d.id"} if is_shared else set())
+    changed = {"module.m.data.t.d.id", "module.m.data.t.d.output_path"}
+    assert differences(own, run(bobs, "new")) == (changed if is_shared else set())
     assert not differences(own, run(bobs, "old"))
+
+
+def test_the_hash_of_an_archive_reads_no_other_file(hashes):
+    more = f'{READ_IMAGE}\nR "y" {{ input = file("notes.txt") }}\n-- notes.txt --\nmine'
+    text = loop(BUCKETS, "filemd5(data.t.d.output_path)", more)
+
+    def run(edit, address, archive):
+        data = {"data.t.d": {"id": archive, "output_path": "./code.zip"}}
+        return hashes(text, edit, address, data=data)
+
+    own = run(ADD_C, 'T.x["c"]', "old")
+    assert not differences(own, run(("mine", "yours"), "T.y", "old"))
+    assert differences(own, run((), 'T.x["a"]', "new")) == {"data.t.d.output_path"}
 
 
 def test_a_data_source_of_a_provider_does_not_count(hashes):
@@ -793,6 +807,8 @@ locals {
   extra = { /**/ }
 }
 """
+BY_ID = "{ for u in local.users : u.id => tostring(%s) }"
+SWAP_USERS = ('"p", id = "1"', "FIRST", '"q", id = "2"', '"p", id = "1"', "FIRST", '"q", id = "2"')
 
 
 @pytest.mark.parametrize(
@@ -804,6 +820,13 @@ locals {
             ("[{", '[{ name = "o", id = "0" }, {'),
             'T.x["1"]',
         ),
+        ("{ for u in local.users : strrev(u.id) => u.name }", ('"p"', '"r"'), 'T.x["1"]'),
+        ('zipmap([for u in local.users : u.id], ["a", "b"])', SWAP_USERS, 'T.x["1"]'),
+        (
+            f"length(local.users) > 2 ? {BY_ID % 'u.on'} : {BY_ID % 'u.name'}",
+            ("[{", '[{ name = "o", id = "0", on = true }, {'),
+            'T.x["1"]',
+        ),
         ("merge([for u in local.users : { (u.id) = u.name }]...)", ('"2"', '"1"'), 'T.x["1"]'),
         ('merge({ (strrev("1")) = "old" }, local.extra)', ("/**/", '"1" = "new"'), 'T.x["1"]'),
         ("merge(local.base, local.extra)", ("/**/", '"1" = "new"'), 'T.x["1"]'),
@@ -813,6 +836,15 @@ locals {
 def test_a_key_that_comes_from_another_element_counts(compare, for_each, edit, bobs):
     assert compare(USERS % for_each, (), 'T.x["1"]', edit, bobs)
     assert not compare(USERS % for_each, (), 'T.x["1"]', (), 'T.x["1"]')
+
+
+def test_each_document_of_a_yaml_file_counts_for_its_instance(compare):
+    documents = '[for text in split("\\n---\\n", file("apps.yml")) : yamldecode(text)]'
+    more = "-- apps.yml --\nname: a\nlog: some\n---\nname: b\n#next"
+    text = loop(f"{{ for app in {documents} : app.name => app }}", "each.value", more)
+    assert compare(text, (), 'T.x["a"]', ("some", "all"), 'T.x["a"]') == {"apps.yml"}
+    new_c, new_d = (("#next", f"---\nname: {name}") for name in "cd")
+    assert not compare(text, new_c, 'T.x["c"]', new_d, 'T.x["d"]')
 
 
 @pytest.mark.parametrize(

@@ -23,6 +23,7 @@ from pyengine._workflows.configuration.tracing.traced import (
     Text,
     Traced,
     is_complete,
+    known,
     opaque,
     plain,
     written_map,
@@ -32,7 +33,8 @@ from pyengine._workflows.configuration.tracing.traced import (
 ReadInstances = Callable[[Node], Iterable[tuple[str, dict[str, Value]]]]
 
 _STEP: Final = "data source"
-# This argument only says where the answer goes, as an archive does.
+# This argument says where an archive goes. It has the hash of the archive's ID, and not of its own
+# text, which can differ between copies and between checkouts.
 _DESTINATION: Final = "output_path"
 # Such a string may stand for a number.
 _FRACTION: Final = re.compile(r"-?[0-9]+[.eE][-+.0-9eE]+")
@@ -62,28 +64,33 @@ class DataSources:
         self._read = read
         self._sources = cache(self._make_sources)
         self._deferred = cache(partial(_make_source, ABSENT))
-        self._traced = cache(lambda source: _trace(source.content, source))
+        self._values: dict[Source, Traced] = {}
 
     def value(self, block: Node, keys: tuple[Value, ...], question: Question | None) -> Traced:
         """Return an instance, given its key after those of the module calls around it."""
         sources = self._sources(block)
         if UNKNOWN in keys:
-            return opaque(*(self._traced(sources[own]) for own in sources if _may_be(keys, own)))
+            return opaque(*(self._values[sources[own]] for own in sources if _may_be(keys, own)))
         if keys not in sources:
             return Traced(UNKNOWN, frozenset([self._deferred(block, keys)]))
         source = sources[keys]
         if question and not source.alias:
             assert isinstance(source.content, dict)
             source.alias = question.completed(source.content)
-        return self._traced(source)
+        return self._values[source]
 
     def _make_sources(self, block: Node) -> dict[tuple[Value, ...], Source]:
         sources = {}
         for address, attributes in self._read(block):
             keys = instance_keys(address)
-            # A tuple is opaque, and the same in every copy.
-            answer = attributes | {_DESTINATION: ()} if _DESTINATION in attributes else attributes
-            sources[keys] = _make_source(answer, block, keys)
+            path = attributes.get(_DESTINATION)
+            has_path = isinstance(path, str)
+            answer = attributes | {_DESTINATION: attributes.get("id")} if has_path else attributes
+            source = sources[keys] = _make_source(answer, block, keys)
+            self._values[source] = value = _trace(answer, source)
+            if has_path:
+                entry = value.content.by_key[_DESTINATION]
+                entry.compute = known(Traced(path, entry.compute().reads))
         return sources
 
 

@@ -229,7 +229,9 @@ def _hashable(value: Value) -> object:
 def _choose(condition: Traced, if_true: Traced, if_false: Traced) -> Traced:
     if isinstance(condition.content, bool):
         chosen, other = (if_true, if_false) if condition.content else (if_false, if_true)
-        return unify(chosen, [other]).reading(condition.reads)
+        # The instances of a loop ignore its keys, unless these choose between two forms of it.
+        keys = other.content.shape if isinstance(other.content, Collection) else NOTHING
+        return unify(chosen, [other]).reading(condition.reads, bundle(condition.reads & keys))
 
     first, second = unify(if_true, [if_false]), unify(if_false, [if_true])
     one, other = first.content, second.content
@@ -247,8 +249,10 @@ def _zip(keys: Collection, values: Collection) -> Traced:
     is_exact = keys.is_exact and values.is_exact and len(names) == len(values.entries)
     if not is_exact or any(name.content is UNKNOWN for name in names):
         return opaque(Traced(keys), Traced(values))
+    # The order of the keys decides which value each one gets.
+    order = bundle(keys.shape)
     entries = {
-        name.content: replace(entry, key=name, reads=entry.reads | entry.key.reads, source=None)
+        name.content: Entry(name, entry.compute, entry.reads | entry.key.reads | order)
         for name, entry in zip(names, values.entries, strict=True)
     }
     # A later key replaces an equal one, so each element depends on all keys.

@@ -157,7 +157,10 @@ class Scope:
         if entry and not collection.unnamed:
             return entry
         candidates = list(filter(None, (collection.unnamed, entry.value if entry else None)))
-        return Entry(Traced(key), known(opaque(*candidates or [loop])))
+        # An edit can rename the element that has this key, so these stand for its `origin`.
+        versions = collection.versions.items()
+        origins = frozenset(root.child(("origin", key), digest) for root, digest in versions)
+        return Entry(Traced(key), known(opaque(*candidates or [loop]).reading(origins)))
 
     def _instance(self, block: Node, entry: Entry | None) -> Evaluator:
         if entry is None:

@@ -41,6 +41,7 @@ from pyengine._workflows.configuration.tracing.sources import (
     Source,
     bundle,
     digest_of,
+    unbundle,
 )
 
 T = TypeVar("T")
@@ -171,6 +172,12 @@ class Collection:
     def bundled_shape(self) -> Reads:
         """Return `shape` in the form that each element can read."""
         return _bundled(self.shape)
+
+    @cached_property
+    def versions(self) -> dict[Source, bytes]:
+        """Return the files and the definitions in which its elements are written, with a hash."""
+        lists = (source for source in unbundle(self.shape) if source.step is Aspect.KEYS)
+        return {root: digest_of(root.content) for root in {next(each.lineage()) for each in lists}}
 
     def deciding(self, key: str) -> Reads:
         """Return the sources whose edit could add an element with a key, or replace it."""

@@ -67,7 +67,7 @@ from pyengine._workflows.terraform.plan import Plan
 
 _LOG: Final = logging.getLogger("kilolock.tracing")
 # Change this with the names or the contents of sources. The server then compares no such runs.
-_PURPOSE: Final = "shared values 4"
+_PURPOSE: Final = "shared values 5"
 # A plan that reads more elements of one collection records that collection whole.
 _MAX_ELEMENTS: Final = 1000
 
