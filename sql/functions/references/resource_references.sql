@@ -102,14 +102,27 @@ language plpgsql stable rows 10000 security definer
 set search_path = pg_catalog, pg_temp
 -- The planner expects one row in "owners", and with a nested loop would compare all pairs.
 set enable_nestloop = off
+set enable_sort = off  -- it would also sort all links to group them
+-- Plan each call anew: a cached plan would ignore kl.local, which limits views to this database.
+set plan_cache_mode = force_custom_plan
 as $$
+declare
+    v_project_ids constant jsonb := case
+        when p_identifiers is null then kl_internal.google_project_ids()
+    end;
 begin
     return query
     with found as materialized (
         select
-            found.state_id, found.state_name, found.address, found.mode, found.type,
-            found.attribute, found.role, found.identifier collate "C"
-        from kl_internal.identifier_occurrences(p_identifiers) as found
+            f.state_id, f.state_name, f.address, f.mode, f.type, f.attribute, f.role,
+            f.identifier collate "C"
+        from (
+            select * from kl_internal.spelled_identifiers(v_project_ids, null)
+            where p_identifiers is null
+            union all
+            select * from kl_internal.identifier_occurrences(p_identifiers)
+            where p_identifiers is not null
+        ) as f
     ),
     -- The identifiers that objects have as their own, or are the policy of. The users of an
     -- aws_default_* resource appear in kl.resource_references, but not in kl.object_users, whose
@@ -139,7 +152,7 @@ begin
         from claims as f
         window rivals as (
             partition by f.identifier
-            order by f.role <> 'own', length(f.kind), f.kind
+            order by f.role <> 'own', octet_length(f.kind), f.kind
             rows between unbounded preceding and unbounded following
         )
     ),
@@ -197,9 +210,7 @@ begin
 end;
 $$;
 
--- Return the rows of kl.resource_identifiers for p_identifiers, or all rows if that is null. That
--- view includes the environments in other databases. In a Google path, a known project number is
--- replaced by the project's ID, so that both spellings match.
+-- Look up some identifiers by index. Objects that are not indexed yet are searched.
 create or replace function kl_internal.identifier_occurrences(p_identifiers text[])
 returns table (
     state_id uuid, state_name text, address text, mode text, type text, attribute text, role text,
@@ -208,44 +219,51 @@ returns table (
 language plpgsql stable rows 10000
 set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_custom_plan
-set enable_nestloop = on  -- a few identifiers are read by index
+set enable_nestloop = on  -- the caller turns it off
 as $$
 declare
     v_project_ids jsonb;  -- {project number: project ID} for Google projects
     v_searched    text[] := p_identifiers;
 begin
-    if p_identifiers is null then  -- the planner would look up the object of each identifier
-        perform set_config('enable_nestloop', 'off', true);
-    end if;
-    if p_identifiers is null or exists (
-        select from unnest(p_identifiers) as i (path) where starts_with(i.path, 'projects/')
-    ) then
+    if exists (select from unnest(p_identifiers) as i (path) where starts_with(i.path, 'projects/'))
+    then
         v_project_ids := kl_internal.google_project_ids();
-    end if;
-    if p_identifiers is not null and v_project_ids is not null then
         v_searched := p_identifiers || kl_internal.other_google_paths(p_identifiers, v_project_ids);
     end if;
     -- Pass the identifiers to the view, so that it skips unindexed objects that contain none.
     perform set_config(
         'kl.searched', coalesce(kl_internal.searched_forms(v_searched)::text, ''), true
     );
-    if v_searched is not null then
-        v_searched := v_searched || array(select kl_internal.hidden_identifier(unnest(v_searched)));
-    end if;
-    return query
+    v_searched := v_searched || array(select kl_internal.hidden_identifier(unnest(v_searched)));
+    return query select * from kl_internal.spelled_identifiers(v_project_ids, v_searched);
+    perform set_config('kl.searched', '', true);
+end;
+$$;
+
+-- The rows of kl.resource_identifiers for p_identifiers, or all rows if that is null. That view
+-- includes the environments in other databases. In a Google path, a project number of p_project_ids
+-- is replaced by the project's ID, so that both spellings match. Inlined.
+create or replace function kl_internal.spelled_identifiers(
+    p_project_ids jsonb,
+    p_identifiers text[]
+)
+returns table (
+    state_id uuid, state_name text, address text, mode text, type text, attribute text, role text,
+    identifier text
+)
+language sql stable
+as $$
     select
         found.state_id, found.state_name, found.address, found.mode, found.type, found.attribute,
         found.role,
         coalesce(
             kl_internal.in_google_project(
-                found.identifier, v_project_ids ->> split_part(found.identifier, '/', 2)
+                found.identifier, p_project_ids ->> split_part(found.identifier, '/', 2)
             ),
             found.identifier
         )
     from kl.resource_identifiers as found
-    where v_searched is null or found.identifier = any (v_searched);
-    perform set_config('kl.searched', '', true);
-end;
+    where p_identifiers is null or found.identifier = any (p_identifiers);
 $$;
 
 -- Return {project number: project ID} for the Google projects that visible states manage or look
