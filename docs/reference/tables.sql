@@ -190,7 +190,18 @@ create table kl_internal.change_index (
     hidden_attributes  jsonb,
     -- The paths of the strings with hidden words, without list indexes. Null if there are none. See
     -- functions/notices/past_hidden_words.sql.
-    hidden_word_paths  text[]
+    hidden_word_paths  text[],
+    -- The masked attributes of new_id. The next five columns derive from them.
+    attributes         jsonb,
+    hidden_words       text[],
+    tags               jsonb,
+    tags_status        text,
+    account            text,
+    region             text,
+    -- The revision from which the column changes leads to new_id.
+    compared_id        bigint,
+    -- The masked diff, as in kl.resource_changes.
+    changes            jsonb
 );
 create index change_index_created_at_idx on kl_internal.change_index (created_at);
 create index change_index_hidden_idx on kl_internal.change_index (state_id) where hidden_cause is
@@ -199,7 +210,7 @@ create index change_index_hidden_words_idx on kl_internal.change_index (state_id
         hidden_word_paths is not null;
 create index change_index_resource_id_idx on kl_internal.change_index (resource_id);
 create index change_index_state_name_idx on kl_internal.change_index (state_name);
-create index change_index_version_idx on kl_internal.change_index (state_id, version_no);
+create index change_index_version_idx on kl_internal.change_index (state_id, version_no, new_id);
 
 -- The outputs that any refresh has seen a terraform_remote_state block give.
 create table kl_internal.checkout_reads (

@@ -44,7 +44,7 @@ _FROM_NO: Final = "select kl.version_no(%(name)s, %(from)s) as no"
 # A change is listed under its last save, which is after the range if its run was still going on.
 _AUTHORS: Final = """
     select
-        change.author as person, count(*) as changes,
+        change.author, count(*) as changes,
         case when bool_and('person' = any (change.proven)) then '{person}' else '{}'::text[] end
             as proven
     from kl.activity as change
@@ -65,7 +65,9 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
     """Show the diff between two versions, by default the state's last change."""
     state = await reader.state(arguments.get("name"))
     history = await reader.rows(_HISTORY, name=state.name, most=_LISTED_VERSIONS)
-    version = await reader.row(_VERSION, name=state.name, to=arguments.get("to", _last(history)))
+    version, run = await _find_version(
+        reader, state, arguments.get("to", _last(history)), is_whole_run="from" not in arguments
+    )
     to = version.version_no
     place = next((i for i, change in enumerate(history) if change.version_no <= to), None)
     before, interleaved, pruned = to - 1, False, False
@@ -76,11 +78,9 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
             before = change.from_version_no
             interleaved = to - before > change.versions
             pruned = interleaved and change.added is None and not change.encrypted
-    else:
-        run = await reader.row(_SAVES, state_id=state.state_id, run_id=version.run_id)
-        if run.last_no == to:
-            before = run.first_no - 1
-            interleaved = to - before > run.saves
+    elif run.last_no == to:
+        before = run.first_no - 1
+        interleaved = to - before > run.saves
     own = "@run" if interleaved else f"v{before}"
     given = {"name": state.name, "from": arguments.get("from", own), "to": f"v{to}"}
     pruned = "from" not in arguments and (
@@ -131,6 +131,21 @@ async def show_changes(reader: Reader, arguments: Arguments) -> Page:
         "repeated": repeated,
         "groups": groups,
     }
+
+
+async def _find_version(
+    reader: Reader,
+    state: Any,  # noqa: ANN401 - a row
+    reference: str,
+    *,
+    is_whole_run: bool,
+) -> tuple[Any, Any]:
+    """Return a version and the saves of its run. A whole run ends at its last save."""
+    version = await reader.row(_VERSION, name=state.name, to=reference)
+    run = await reader.row(_SAVES, state_id=state.state_id, run_id=version.run_id)
+    if is_whole_run and run.saves and run.last_no > version.version_no:
+        version = await reader.row(_VERSION, name=state.name, to=f"v{run.last_no}")
+    return version, run
 
 
 def _last(history: list[Any]) -> str:

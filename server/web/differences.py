@@ -21,7 +21,7 @@ class Repeated(NamedTuple):
 class ChangeGroup(NamedTuple):
     """Instances of one resource with the same changed attributes, or a single object."""
 
-    kind: str  # added, removed, changed or replaced
+    kind: str  # added, removed, changed, moved or replaced
     rows: list[tuple[Any, list[Change]]]
 
     @property
@@ -34,6 +34,7 @@ def fold(rows: list[Any], replaced: Container[str]) -> tuple[list[Repeated], lis
     """Return the changes that many objects share, and the objects with their other changes.
 
     `replaced` has the paths of replaced objects. Those are always listed, with all their changes.
+    A moved object is listed by itself, with its previous address.
     """
     places: dict[str, Repeated] = {}
     for row in rows:
@@ -53,7 +54,7 @@ def fold(rows: list[Any], replaced: Container[str]) -> tuple[list[Repeated], lis
         if kind == "encrypted" or (kind == "changed" and not rest):
             continue
         shape: object = row.path
-        if rest and len(rest) <= _MOST_COLUMNS and not row.deposed_key:
+        if rest and len(rest) <= _MOST_COLUMNS and not row.deposed_key and kind != "moved":
             address = split_address(without_keys(row.address))
             shape = (kind, address.type, address.name, *(change["path"] for change in rest))
         groups.setdefault(shape, ChangeGroup(kind, [])).rows.append((row, rest))
@@ -63,7 +64,7 @@ def fold(rows: list[Any], replaced: Container[str]) -> tuple[list[Repeated], lis
 
 def _changes(row: Any) -> list[Change]:  # noqa: ANN401 - a row of kl.diff_versions
     """Return the changed attributes, and the other fields that differ, such as status."""
-    if row.change != "changed":
+    if row.change not in ("changed", "moved"):
         return []
     others: list[Change] = row.other_changes or []
     if not row.changes:

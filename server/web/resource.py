@@ -1,13 +1,11 @@
 """One resource: its attributes, history, dependencies, dependents and users."""
 
 import difflib
-import re
 from typing import Any, Final
 
 from pyengine.errors import KilolockError
 from server.web.hidden_values import label_hidden
 from server.web.reader import Reader
-from server.web.replacements import replacing_runs
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key, split_address
 
@@ -15,6 +13,21 @@ _TIMELINE: Final = """
     select t.*
     from kl.resource_timeline(%(state)s, %(address)s) as t
     order by t.create_version_no
+"""
+# `changes` and `path` have the form that label_hidden takes.
+_VALUES: Final = """
+    select
+        leaf.*, %(path)s::text as path,
+        jsonb_build_array(jsonb_build_object('path', leaf.attribute, 'new', leaf.value)) as changes
+    from kl.value_authors(%(state)s, %(address)s, %(version)s) with ordinality as leaf
+    where leaf.address = %(address)s and leaf.deposed_key is not distinct from %(deposed_key)s
+    order by leaf.version_no desc nulls last, leaf.ordinality
+"""
+_LAST_READABLE: Final = """
+    select 'v' || max(version.version_no) as version
+    from kl.state_versions as version
+    where version.state_id = %(state_id)s and not version.pruned and not version.encrypted
+        and version.version_no >= %(first)s and version.version_no < %(end)s
 """
 _DEPENDENCIES: Final = "select * from kl.dependencies_of(%(state)s, %(address)s)"
 _DEPENDENTS: Final = "select * from kl.blast_radius(%(state)s, %(address)s)"
@@ -50,7 +63,6 @@ _GAPS: Final = """
 # The search reads every object that is not indexed yet, and the page is useful without its result.
 _USERS_TIMEOUT_SHARE: Final = 0.2
 _LISTED: Final = 7
-_PLAIN_KEY: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 
 async def show_resource(reader: Reader, arguments: Arguments) -> Page:
@@ -65,10 +77,10 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
             raise
         return await _show_unknown_address(reader, state, given["address"])
     deposed_key = arguments.get("deposed")
-    lives = [life for life in timeline if life.address == given["address"]]
+    lives = [life for life in timeline if (life.later_address or life.address) == given["address"]]
     if not lives:  # a module, or a resource with several instances
         is_current = any(life.delete_version_no is None for life in timeline)
-        addresses = {life.address for life in timeline}
+        addresses = {life.later_address or life.address for life in timeline}
         return _list_instances(state, given["address"], addresses, has_graph=is_current)
     lives = [life for life in lives if life.deposed_key == deposed_key] or lives
 
@@ -76,6 +88,8 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     if "at" in arguments:
         past = await reader.row(_VERSION, state_id=state.state_id, at=arguments["at"], **given)
         lives = [life for life in lives if life.create_version_no <= past.version_no]
+        while lives and lives[-1].later_address:  # that object had not arrived yet
+            lives.pop()
         if not lives:
             raise KilolockError(
                 "address_not_found",
@@ -85,9 +99,6 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     last = lives[-1]
     is_hidden = "(hidden: " in repr(last.attributes)
     exists = last.delete_version_no is None and not state.encrypted and not past
-    replacing = set()
-    if len(lives) > 1:
-        replacing = await replacing_runs(reader, state.state_id, given["address"])
     related: dict[str, list[Any] | None] = {
         "dependencies": [],
         "dependents": [],
@@ -106,9 +117,8 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "last": last,
         "exists": exists,
         "past": past,
-        "replacing": replacing,
         "lives": lives,
-        "attributes": _attributes(lives),
+        "values": await _values(reader, state, last),
         "gaps": await reader.rows(_GAPS, state_id=state.state_id) if is_hidden else [],
         "listed": _LISTED,
         "all_dependencies": arguments.get("dependencies") == "all",
@@ -161,40 +171,24 @@ async def _nearest(reader: Reader, state: str, address: str) -> list[str]:
     return difflib.get_close_matches(address, [each.address for each in found], n=5, cutoff=0.5)
 
 
-def _attributes(lives: list[Any]) -> list[tuple[str, Any, Any]]:
-    """Return each attribute's path, value and last change, most recently changed first."""
-    changed_at: dict[str, int] = {}  # indexes of lives
-    changed_within: dict[str, int] = {}
-    for number, life in enumerate(lives[1:], 1):
-        for change in life.changes or ():
-            changed_at[change["path"]] = number
-            changed_within |= dict.fromkeys(_parents(change["path"]), number)
-    rows = []
-    start = "value" if lives[-1].address.startswith("output.") else ""
-    for path, value in _flatten(start, lives[-1].attributes):
-        last = max(changed_at.get(each, 0) for each in (path, *_parents(path)))
-        last = max(last, changed_within.get(path, 0))
-        rows.append((path, value, lives[last] if last else None))
-    return sorted(
-        rows, key=lambda row: (-row[2].create_version_no if row[2] else 0, natural_key(row[0]))
+async def _values(reader: Reader, state: Any, life: Any) -> list[Any]:  # noqa: ANN401 - rows
+    """Return the values of one revision with their authors, most recently set first."""
+    version = "current"
+    if life.delete_version_no or state.encrypted:
+        end = life.delete_version_no or state.version_no
+        readable = await reader.row(
+            _LAST_READABLE, state_id=state.state_id, first=life.create_version_no, end=end
+        )
+        if readable.version is None:
+            return []
+        version = readable.version
+    values = await reader.rows(
+        _VALUES,
+        state=state.name,
+        address=life.address,
+        deposed_key=life.deposed_key,
+        path=life.path,
+        version=version,
     )
-
-
-def _flatten(path: str, value: Any) -> list[tuple[str, Any]]:  # noqa: ANN401 - any JSON
-    """Return the values inside a value with their paths, written as kl.diff_versions does."""
-    inside: list[tuple[str, Any]] = []
-    if isinstance(value, dict) and value:
-        for key, each in value.items():
-            name = f".{key}" if _PLAIN_KEY.fullmatch(key) else f'["{key}"]'
-            inside += _flatten((path + name).removeprefix("."), each)
-    elif isinstance(value, list) and any(isinstance(each, dict | list) for each in value):
-        for number, each in enumerate(value):
-            inside += _flatten(f"{path}[{number}]", each)
-    else:
-        inside.append((path, value))
-    return inside
-
-
-def _parents(path: str) -> list[str]:
-    """Return the paths that contain a path."""
-    return [path[: step.start()] for step in re.finditer(r"[.\[]", path)]
+    await label_hidden(reader, state.state_id, values)
+    return values

@@ -27,9 +27,9 @@ _SORT_KEYS: Final = {
         s.updated_at
     )""",
     "actor": """lower(coalesce(
-        (select jsonb_object_agg(f.state_id, f.last_apply_actor) from kl.freshness as f)
+        (select jsonb_object_agg(f.state_id, f.last_apply_author) from kl.freshness as f)
             ->> s.state_id::text,
-        s.actor
+        s.author
     )) collate "C" """,
     "drift": """coalesce(
         (
@@ -83,7 +83,7 @@ _STATES: Final = """
     select
         s.short_name as name, s.state_id, s.object_count as objects, s.encrypted,
         coalesce(f.last_apply_at, s.updated_at) as at,
-        coalesce(f.last_apply_actor, s.actor) as actor, f.last_refresh_at, s.terraform_version,
+        coalesce(f.last_apply_author, s.author) as actor, f.last_refresh_at, s.terraform_version,
         (
             select count(*)
             from kl.drift as d

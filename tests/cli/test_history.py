@@ -138,6 +138,20 @@ def test_a_resource_now_and_over_time(at: Kl, name: str, put: Put) -> None:
     assert lines[4].split()[-2:] == ["v3", "size"]
 
 
+def test_a_move_shows_in_the_diff_and_both_histories(at: Kl, name: str, put: Put) -> None:
+    put(state(1, resource("old")))
+    old, new = "terraform_data.old", "terraform_data.new"
+    assert at("state", "mv", old, new, "-state", name, "-actor", "bob").exit_code == 0
+    _, row, total = at("diff", name).lines
+    assert row.split() == ["moved", new, "(address)", old, new]
+    assert total == "0 added, 0 changed, 0 removed, 1 moved"
+    heading, _, move, creation = at("state", "history", "-state", name, new).lines
+    assert heading == new
+    assert move.endswith(f"moved from {old}")
+    assert creation.startswith("v1")
+    assert at("state", "history", "-state", name, old).lines[2].endswith(f"moved to {new}")
+
+
 def test_graph(at: Kl, name: str, put: Put) -> None:
     put(_pair(1, 1))
     assert at("graph", "-state", name).lines == ["terraform_data.b", "└─ terraform_data.a"]

@@ -148,6 +148,21 @@ def test_a_state_without_a_lock_is_stored_and_marked(shop):
     assert page(shop.server, f"/ui/activity?prefix={shop.name}").count("bypassed policies") == 1
 
 
+def test_a_bypass_has_one_author_and_its_mark_on_every_page(shop):
+    guarded = Guarded(shop.server)
+    token = guarded.token("state:read", "state:write", name="deployer")
+    assert guarded.request(token, "POST", shop.path, json=queues(2, a="mail")).is_success
+    name = shop.name
+    marked = [f"activity?prefix={name}", f"resource?state={name}&address=queue.a"]
+    marked += [f"{view}?name={name}" for view in ("state", "history", "changes")]
+    for path in (*marked, f"find?state={name}", f"?prefix={name}"):
+        text = page(shop.server, f"/ui/{path}".replace("/?", "?"))
+        assert "deployer" in text, path
+        assert "token:" not in text, path
+        assert ">unknown<" not in text.replace('<span class="q">unknown<', ""), path
+        assert ("bypassed policies" in text) == (path in marked), path
+
+
 @variant
 @pytest.mark.parametrize(
     ("operation", "expected"),

@@ -98,3 +98,36 @@ class History:
     def actions(self, columns="action, resource_id"):
         """Return the events after the first version."""
         return self.select(columns, "resource_changes", "version_no > 1 and action is not null")
+
+
+class AuthoredHistory(History):
+    """A history in which each change has its own author."""
+
+    def write(self, who, *versions):
+        """Save lists of resources as one apply."""
+        serials = range(self.serial + 1, self.serial + 1 + len(versions))
+        self.save(who, *(state(no, *each) for no, each in zip(serials, versions, strict=True)))
+
+    def save(self, who, *documents):
+        lock = lock_info(f"lock-{self.serial}", Who=who)
+        self.backend.lock(lock).raise_for_status()
+        for document in documents:
+            self.backend.post(document, lock["ID"]).raise_for_status()
+        self.backend.unlock(lock).raise_for_status()
+        self.serial += 10  # Kilolock's own operations raise it, too
+
+    def call(self, function, who="somebody", **arguments):
+        response = self.server.client.post(
+            f"/v1/call/{function}",
+            json={"state": self.name} | arguments,
+            headers={"Kilolock-Actor": who},
+        )
+        assert response.is_success, response.text
+        return response.json()
+
+    def authors(self, address, **arguments):
+        rows = self.call("value_authors", address=address, **arguments)
+        return {row["attribute"]: row["author"] for row in rows}
+
+    def activity(self):
+        return self.server.call("list_activity", prefix=self.name)

@@ -23,11 +23,16 @@ _ADDRESSES = """
     select h.state_name, h.address from kl.resource_history as h where h.state_deleted_at is null
     union select o.state_name, 'output.' || o.name from kl.outputs as o
 """
+_CURRENT = """
+    select r.state_name, r.address from kl.resources as r
+    union select o.state_name, 'output.' || o.name from kl.outputs as o
+"""
 _FUNCTIONS = (
     f"{_VERSIONS} select kl.raw_state(v.version) from v",
     f"{_VERSIONS} select r.* from v, kl.resources_at(v.name, v.no) as r",
     f"{_VERSIONS} select d.* from v, kl.diff_versions(v.name, v.no) as d",
     f"select t.* from ({_ADDRESSES}) as a, kl.resource_timeline(a.state_name, a.address) as t",
+    f"select t.* from ({_CURRENT}) as a, kl.value_authors(a.state_name, a.address) as t",
     "select * from kl.search_resources('id-')",
 )
 

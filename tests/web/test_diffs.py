@@ -216,3 +216,61 @@ def test_an_old_diff_opens_the_object_of_its_version(visitor):
     expect(visitor.page.locator(".note")).to_contain_text("as of version 2")
     visitor.page.get_by_role("link", name="Show the latest").click()
     expect(visitor.page.locator(".attrs")).to_contain_text("large")
+
+
+def author_of(visitor, value):
+    row = visitor.page.locator(".attrs tr", has=visitor.page.get_by_text(value, exact=True))
+    return row.locator("td").last.inner_text().partition(",")[0]
+
+
+def test_the_page_says_who_opened_a_port(visitor):
+    ports = ([443], [22, 443], [1080, 22, 443], [22, 443])
+    versions = [one(rule=[{"port": port} for port in each]) for each in ports]
+    name = write(visitor, *versions, authors=("ann", "alice", "bob", "carol"))
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
+    assert (author_of(visitor, "22"), author_of(visitor, "443")) == ("alice", "ann")
+    visitor.page.get_by_role("link", name="v3", exact=True).click()
+    expect(visitor.page.locator(".chgs dt")).to_have_text(["rule[0]"])
+
+
+def test_a_move_links_both_addresses(visitor):
+    write(visitor, one(size="small"), [one(size="small")[0] | {"name": "b"}])
+    assert texts(visitor, ".obj") == ["→ terraform_data.b moved from terraform_data.a"]
+    visitor.page.get_by_role("link", name="terraform_data.a").click()
+    expect(visitor.page.locator(".facts")).to_contain_text("Moved to terraform_data.b by bob")
+    visitor.page.locator(".facts").get_by_role("link").click()
+    expect(visitor.page.locator(".hist li")).to_contain_text(["moved from", "created"])
+    assert author_of(visitor, "small") == "ann"
+
+
+def test_a_recreated_object_lists_the_removal(visitor):
+    name = write(visitor, one(size="small"), [], one(size="small", id="other"))
+    visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
+    assert texts(visitor, ".hist .q2") == ["created eve", "removed bob", "created ann"]
+    assert author_of(visitor, "small") == "eve"
+
+
+def test_a_link_of_the_history_shows_only_its_run(visitor):
+    def pair(who, first, second):
+        ids = {f"{who}_1": first, f"{who}_2": second}
+        return [resource(name, instance({"id": name + to})) for name, to in ids.items() if to]
+
+    backend = visitor.server.backend()
+    backend.post(state(1, *pair("bob", "a", "a"), *pair("eve", "a", "a"))).raise_for_status()
+    slices = {
+        who: backend.slice(who, f"terraform_data.{who}_1", f"terraform_data.{who}_2")
+        for who in ("bob", "eve")
+    }
+    for who, client in slices.items():
+        client.lock(lock_info(who, Who=who)).raise_for_status()
+    for second in (None, "b"):
+        for who, client in slices.items():
+            document = client.get().json()
+            document |= {"serial": document["serial"] + 1, "resources": pair(who, "b", second)}
+            client.post(document, who).raise_for_status()
+
+    for who in slices:
+        visitor.open(f"/ui/resource?state={backend.name}&address=terraform_data.{who}_1")
+        visitor.page.locator(".hist a").first.click()
+        expect(visitor.page.locator(".obj h3")).to_have_count(2)
+        assert texts(visitor, ".obj h3") == [f"± terraform_data.{who}_{n} replaced" for n in (1, 2)]

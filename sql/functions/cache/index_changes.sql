@@ -1,5 +1,7 @@
 -- The tables change_index and location_counts are caches, so that the history views need not
--- compare and mask every version. A stale row is never shown, because:
+-- compare and mask every version. change_index has each revision's masked attributes and its diff,
+-- in the row of the version that wrote it. A value that must leave the database therefore needs
+-- drop_changes, also for the versions whose diffs show it. A stale row is never shown, because:
 -- 1. A transaction that changes a version's objects or their masks adds the version to the queue
 --    change_backlog.
 -- 2. Views ignore the stored rows of the queued versions, and compute those rows instead.
@@ -83,8 +85,35 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     if p_versions <> '{}' then
-        insert into kl_internal.change_backlog (state_id, versions) values (p_state_id, p_versions);
+        insert into kl_internal.change_backlog (state_id, versions)
+        values (p_state_id, kl_internal.with_next_imports(p_state_id, p_versions));
     end if;
+end;
+$$;
+
+-- Add the import that follows each refresh of a mirrored state. That import is compared with the
+-- version before those refreshes, so its diff shows revisions that they have written or ended.
+create or replace function kl_internal.with_next_imports(p_state_id uuid, p_versions int8multirange)
+returns int8multirange
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return p_versions + (
+        select coalesce(range_agg(int8range(import.version_no, import.version_no, '[]')), '{}')
+        from unnest(p_versions) as span (versions)
+        cross join lateral kl_internal.version_of(p_state_id, upper(span.versions) - 1) as last
+        cross join lateral (
+            select later.version_no
+            from kl_internal.changing_versions as later
+            where last.is_mirror_refresh and later.state_id = p_state_id
+                and later.version_no > last.version_no and not later.is_mirror_refresh
+            order by later.version_no
+            limit 1
+        ) as import
+    );
 end;
 $$;
 
@@ -96,6 +125,7 @@ set search_path = pg_catalog, pg_temp
 as $$
 begin
     perform pg_advisory_xact_lock(kl_internal.filler_key(p_state_id));
+    p_versions := kl_internal.with_next_imports(p_state_id, p_versions);
     delete from kl_internal.change_index as stale
     where stale.state_id = p_state_id and p_versions @> stale.version_no;
     delete from kl_internal.location_counts as stale
@@ -136,7 +166,10 @@ select
     version.state_id, version.version_no, version.created_at, computed.old_id, computed.new_id,
     version.state_name, computed.address, computed.deposed, computed.type, computed.change,
     computed.action, computed.is_inventory, computed.is_global, computed.hidden_cause,
-    computed.resource_id, computed.hidden_attributes, computed.hidden_word_paths
+    computed.resource_id, computed.hidden_attributes, computed.hidden_word_paths,
+    computed.attributes, computed.hidden_words, computed.tags, computed.tags_status,
+    computed.account, computed.region, computed.compared_id,
+    null::jsonb as changes  -- kl.resource_changes computes it after the query's conditions
 from (
     -- Sort before the comparison, so that a query for the latest changes stops at its limit.
     select version.* from kl_internal.unindexed_versions() as version
@@ -182,7 +215,16 @@ select
     shown.hidden_cause,
     kl_internal.indexable(kl_internal.resource_id(changed.type, shown.attributes)) as resource_id,
     shown.hidden_attributes,
-    kl_internal.hidden_word_paths(shown.attributes, shown.hidden_words) as hidden_word_paths
+    kl_internal.hidden_word_paths(shown.attributes, shown.hidden_words) as hidden_word_paths,
+    case when changed.new_id is not null then shown.attributes end as attributes,
+    shown.hidden_words, kl_internal.object_tags(changed.type, shown.attributes) as tags,
+    kl_internal.tags_status(changed.type, shown.attributes) as tags_status,
+    kl_internal.object_account('managed', changed.type, shown.attributes) as account,
+    kl_internal.object_region('managed', changed.type, shown.attributes) as region,
+    changed.compared_id,
+    case when changed.compared_id is not null then kl_internal.attribute_changes_of(
+        version.state_id, changed.compared_id, changed.new_id, shown.attributes
+    ) end as changes
 from kl_internal.state_versions as version
 left join kl_internal.states as state on state.id = version.state_id
 cross join lateral kl_internal.version_changes(version.state_id, version.version_no) as changed
@@ -193,22 +235,37 @@ cross join lateral (
     offset 0  -- masks the object once for all columns, and only if a query reads one of them
 ) as shown;
 
--- The masked form of each past or current object, from resource_cache if that has the object and
--- its state is not in cache_backlog. Other objects are masked on demand.
+-- The masked form of each past or current object. It comes from resource_cache or change_index,
+-- unless their rows are queued as stale. Other objects are masked on demand.
 create or replace view kl_internal.shown_objects as
 select
-    object.state_id, object.id, coalesce(cached.attributes, computed.attributes) as attributes,
-    coalesce(cached.hidden_cause, computed.hidden_cause) as hidden_cause,
-    coalesce(cached.hidden_attributes, computed.hidden_attributes) as hidden_attributes,
-    coalesce(cached.hidden_words, computed.hidden_words) as hidden_words
+    object.state_id, object.id,
+    coalesce(cached.attributes, past.attributes, computed.attributes) as attributes,
+    coalesce(cached.hidden_cause, past.hidden_cause, computed.hidden_cause) as hidden_cause,
+    coalesce(cached.hidden_attributes, past.hidden_attributes, computed.hidden_attributes)
+        as hidden_attributes,
+    coalesce(cached.hidden_words, past.hidden_words, computed.hidden_words) as hidden_words
 from kl_internal.objects as object
 left join kl_internal.resource_cache as cached
     on cached.state_id = object.state_id and cached.id = object.id
     and cached.state_id not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
 left join lateral (
     select
+        past.new_id, past.attributes, past.hidden_cause, past.hidden_attributes, past.hidden_words
+    from kl_internal.change_index as past
+    where cached.id is null and past.state_id = object.state_id and past.new_id = object.id
+        and past.version_no = object.opened_no and not exists (
+            select
+            from kl_internal.change_backlog as backlog
+            where backlog.state_id = past.state_id and backlog.versions @> past.version_no
+        )
+    limit 1
+) as past on true
+left join lateral (
+    select
         content.attributes, content.hidden_cause, content.hidden_attributes, content.hidden_words
     from kl_internal.contents as content
-    where cached.id is null and content.state_id = object.state_id and content.id = object.id
+    where cached.id is null and past.new_id is null
+        and content.state_id = object.state_id and content.id = object.id
     offset 0
 ) as computed on true;

@@ -42,7 +42,7 @@ comment on column kl.activity.proven is
 comment on column kl.activity.saves is 'How many versions the change saved.';
 comment on column kl.activity.added is
 'How many resource objects it added. Null if a version to compare is encrypted or pruned.';
-comment on column kl.activity.changed is 'How many it changed, or null like added.';
+comment on column kl.activity.changed is 'How many it changed or moved, or null like added.';
 comment on column kl.activity.removed is 'How many it removed, or null like added.';
 comment on column kl.activity.changed_outputs is
 'How many outputs it added, changed or removed, or null like added.';
@@ -59,19 +59,12 @@ of kl.diff_versions, then outputs. Null like added.';
 comment on column kl.activity.bypassed_policies is
 'The enforced policies that the change has bypassed, as with -lock=false. Null if there are none.';
 
--- The versions that may end a change, without a permission check. The expression of author must
--- stay the same as in the two indexes state_versions_activity_*author_idx.
+-- The versions that may end a change, without a permission check.
 create or replace view kl_internal.authored_saves as
 select
     version.state_id, version.version_no, version.created_at, version.run_id, version.source,
     version.operation, version.encrypted, version.pruned,
-    case
-        when version.imported then version.actor
-        when version.identity ? 'username' then version.identity ->> 'username'
-        when starts_with(version.actor, 'token:')
-            then coalesce(version.identity ->> 'token_name', version.actor)
-        else version.actor
-    end as author
+    kl_internal.author_name(version.imported, version.identity, version.actor) as author
 from kl_internal.changing_versions as version;
 
 -- The saves that the caller may see, each described as the change up to that save.
@@ -88,12 +81,7 @@ select
     size.saves, size.added, size.changed, size.removed, size.changed_outputs, save.run_id,
     origin.invocation_id, origin.run_status, save.encrypted, save.pruned, save.state_deleted_at,
     size.first_addresses,
-    (
-        select array(select jsonb_array_elements_text(event.detail -> 'policies'))
-        from kl_internal.events as event
-        where event.state_id = save.state_id and event.kind = 'bypass_policy'
-            and event.detail ->> 'version_no' = save.version_no::text
-    ) as bypassed_policies
+    kl_internal.bypassed_policies(save.state_id, save.version_no) as bypassed_policies
 from (
     -- Sort before describing, so that a query with a limit describes only the rows that it returns.
     select
@@ -255,7 +243,8 @@ begin
     if kl_internal.can_compare(p_state_id, v_from_no, p_version_no, v_others) then
         with own as (
             select change.*, starts_with(change.path, E'output\x02') as is_output
-            from kl_internal.own_changes(p_state_id, v_from_no, p_version_no, v_others) as change
+            from kl_internal.followed_changes(p_state_id, v_from_no, p_version_no, v_others)
+                as change
         )
         select
             count(*) filter (where not own.is_output and own.old_id is null),
@@ -265,7 +254,7 @@ begin
             array(
                 select named.address
                 from own as named
-                order by named.is_output, named.path collate "C"
+                order by named.is_output, kl_internal.natural_path(named.path) collate "C"
                 limit 3
             )
         into added, changed, removed, outputs, first_addresses

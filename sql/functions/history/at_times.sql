@@ -8,14 +8,15 @@ create or replace function kl.diff_versions(
     p_to    text default 'current'
 )
 returns table (
-    change         text,
-    address        text,
-    deposed_key    text,
-    type           text,
-    changed_parts  text[],
-    changes        jsonb,
-    other_changes  jsonb,
-    path           text
+    change           text,
+    address          text,
+    deposed_key      text,
+    type             text,
+    changed_parts    text[],
+    changes          jsonb,
+    other_changes    jsonb,
+    path             text,
+    previous_address text
 )
 language sql stable strict
 as $$
@@ -34,14 +35,15 @@ create or replace function kl.diff_versions(
     p_to    timestamptz
 )
 returns table (
-    change         text,
-    address        text,
-    deposed_key    text,
-    type           text,
-    changed_parts  text[],
-    changes        jsonb,
-    other_changes  jsonb,
-    path           text
+    change           text,
+    address          text,
+    deposed_key      text,
+    type             text,
+    changed_parts    text[],
+    changes          jsonb,
+    other_changes    jsonb,
+    path             text,
+    previous_address text
 )
 language sql stable strict
 as $$
@@ -60,14 +62,15 @@ create or replace function kl.diff_versions(
     p_to    timestamptz
 )
 returns table (
-    change         text,
-    address        text,
-    deposed_key    text,
-    type           text,
-    changed_parts  text[],
-    changes        jsonb,
-    other_changes  jsonb,
-    path           text
+    change           text,
+    address          text,
+    deposed_key      text,
+    type             text,
+    changed_parts    text[],
+    changes          jsonb,
+    other_changes    jsonb,
+    path             text,
+    previous_address text
 )
 language sql stable strict
 as $$

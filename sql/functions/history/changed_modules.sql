@@ -20,7 +20,8 @@ begin
             count(*) filter (where c.old_id + c.new_id is not null) as changed,
             count(*) filter (where c.new_id is null) as removed
         from kl_internal.find_two_versions(v_state, p_from, p_to) as v
-        cross join lateral kl_internal.own_changes(v_state.id, v.from_no, v.to_no, v.others) as c
+        cross join lateral kl_internal.followed_changes(v_state.id, v.from_no, v.to_no, v.others)
+            as c
         group by c.block
     ) as c
     cross join lateral kl_internal.block_of(v_state.id, c.block) as b
@@ -34,7 +35,7 @@ comment on function kl.changed_modules(text, text, text) is
 'Count the objects that were added, changed and removed between two versions, by module.
 
 p_from, p_to: as for kl.diff_versions, which lists the objects themselves. module: the module''s
-address without instance keys, or null for the root module.
+address without instance keys, or null for the root module. A moved object counts as changed.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.
 Tags: analysts, report.';
 

@@ -4,14 +4,15 @@ create or replace function kl.diff_versions(
     p_to    text default 'current'
 )
 returns table (
-    change         text,
-    address        text,
-    deposed_key    text,
-    type           text,
-    changed_parts  text[],
-    changes        jsonb,
-    other_changes  jsonb,
-    path           text
+    change           text,
+    address          text,
+    deposed_key      text,
+    type             text,
+    changed_parts    text[],
+    changes          jsonb,
+    other_changes    jsonb,
+    path             text,
+    previous_address text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -27,7 +28,7 @@ end;
 $$;
 
 comment on function kl.diff_versions(text, text, text) is
-'Compare two versions: one row for each object that was added, removed or changed.
+'Compare two versions: one row for each object that was added, removed, changed or moved.
 
 p_from: "previous" shows the last change up to p_to: all versions of its run, and no others.
 "@run" shows the same for the run that saved p_to, even if it changed nothing. "v0" is the empty
@@ -35,9 +36,11 @@ state before the first version. p_from may be later than p_to. All other values 
 are resolved as by kl.version_no. Outputs are objects, too (output.NAME). changes: the attributes
 that differ, [{"path", "old", "new"}], with secrets masked. other_changes: the same for other
 fields, such as status and provider; old and new are missing if they may hold a secret.
-changed_parts: all fields that differ. A single row whose change is "encrypted" means that the
-client encrypted one of the versions. A state is empty before its first version. If the contents of
-a version are pruned or unknown, there are no rows and a warning, as in kl.resources_at.
+changed_parts: all fields that differ. An object that has moved within the state is one row, with
+previous_address and its differences. Equal elements of a list are matched, wherever they are. A
+single row whose change is "encrypted" means that the client encrypted one of the versions. A state
+is empty before its first version. If the contents of a version are pruned or unknown, there are no
+rows and a warning, as in kl.resources_at.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.
 Tags: analysts, report.';
 
@@ -96,14 +99,15 @@ create or replace function kl_internal.compare_versions(
     p_others   int8multirange default '{}'
 )
 returns table (
-    change         text,
-    address        text,
-    deposed_key    text,
-    type           text,
-    changed_parts  text[],
-    changes        jsonb,
-    other_changes  jsonb,
-    path           text
+    change           text,
+    address          text,
+    deposed_key      text,
+    type             text,
+    changed_parts    text[],
+    changes          jsonb,
+    other_changes    jsonb,
+    path             text,
+    previous_address text
 )
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
@@ -118,17 +122,18 @@ begin
     return query
     select
         case
+            when c.previous_address is not null then 'moved'
             when c.old_id is null then 'added'
             when c.new_id is null then 'removed'
             else 'changed'
         end,
-        c.address, c.deposed, b.type, difference.*, c.path
-    from kl_internal.own_changes(p_state_id, p_from_no, p_to_no, p_others) as c
+        c.address, c.deposed, b.type, difference.*, c.path, c.previous_address
+    from kl_internal.followed_changes(p_state_id, p_from_no, p_to_no, p_others) as c
     cross join lateral kl_internal.block_of(p_state_id, c.block) as b
     left join lateral kl_internal.compare_contents(p_state_id, c.old_id, c.new_id) as difference
         on true
-    where difference.changed_parts is distinct from '{}'
-    order by c.path collate "C";
+    where difference.changed_parts is distinct from '{}' or c.previous_address is not null
+    order by kl_internal.natural_path(c.path) collate "C", c.new_id nulls first;
 end;
 $$;
 
@@ -145,9 +150,7 @@ as $$
     select
         changed.parts,
         case when 'attributes' = any (changed.parts) then
-            kl_internal.value_changes(
-                p_state_id, later.provider, later.type, earlier.compared, later.compared
-            )
+            kl_internal.attribute_changes_of(p_state_id, p_old_id, p_new_id)
         end,
         (
             select jsonb_agg(jsonb_strip_nulls(jsonb_build_object(
@@ -162,8 +165,8 @@ as $$
             from unnest(changed.parts) as part (name)
             where part.name <> 'attributes'
         )
-    from kl_internal.content_of(p_state_id, p_old_id) as earlier
-    cross join kl_internal.content_of(p_state_id, p_new_id) as later
+    from kl_internal.revision_of(p_state_id, p_old_id) as earlier
+    cross join kl_internal.revision_of(p_state_id, p_new_id) as later
     cross join lateral (
         select kl_internal.changed_parts(
             earlier.document, earlier.provider, earlier.dependencies,
@@ -173,4 +176,17 @@ as $$
     ) as changed (parts)
     where p_old_id is not null and p_new_id is not null
     offset 0;
+$$;
+
+-- The parts of a revision that compare_contents reads. The document is not masked. Inlined.
+create or replace function kl_internal.revision_of(p_state_id uuid, p_id bigint)
+returns table (document jsonb, provider text, dependencies uuid)
+language sql stable rows 1
+as $$
+    select
+        coalesce(object.abbreviated, kl_internal.projected(object.body)),
+        coalesce(object.provider, block.provider), object.dependencies
+    from kl_internal.object_of(p_state_id, p_id) as object
+    cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+    offset 0;  -- parses the document once
 $$;

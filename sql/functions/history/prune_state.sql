@@ -249,8 +249,8 @@ end;
 $$;
 
 -- The versions whose rows in change_index and location_counts a prune may change: those up to
--- p_first_no that were not pruned before, and those that wrote or ended one of p_objects. Call it
--- before these objects are deleted.
+-- p_first_no that were not pruned before, those that wrote or ended one of p_objects, and those
+-- that compare with one of them. Call it before these objects are deleted.
 create or replace function kl_internal.touched_by_prune(
     p_state_id uuid,
     p_first_no bigint,
@@ -263,7 +263,14 @@ as $$
     select int8multirange(int8range(1, p_first_no, '[]')) - state.pruned_versions + (
         select coalesce(range_agg(int8range(written.version_no, written.version_no, '[]')), '{}')
         from kl_internal.objects as object
-        cross join unnest(array[object.opened_no, object.closed_no]) as written (version_no)
+        cross join lateral (
+            select unnest(array[object.opened_no, object.closed_no])
+            union all
+            -- A replacement can take two versions. The later one's diff has the old values.
+            select follower.opened_no
+            from kl_internal.links_from(p_state_id, object.id) as link
+            cross join lateral kl_internal.object_of(p_state_id, link.id) as follower
+        ) as written (version_no)
         where object.state_id = p_state_id and object.id = any (p_objects)
             and written.version_no > 0
     )

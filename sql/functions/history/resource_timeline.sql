@@ -1,24 +1,34 @@
 create or replace function kl.resource_timeline(p_state text, p_address text)
 returns table (
-    address            text,
-    deposed_key        text,
-    status             text,
-    create_version_no  bigint,
-    create_serial      numeric,
-    created_at         timestamptz,
-    source             text,
-    actor              text,
-    run_id             text,
-    delete_version_no  bigint,
-    deleted_at         timestamptz,
-    delete_source      text,
-    delete_actor       text,
-    changed_parts      text[],
-    changes            jsonb,
-    tainted            boolean,
-    attributes         jsonb,
-    path               text,
-    cut_off            boolean
+    address                  text,
+    deposed_key              text,
+    status                   text,
+    create_version_no        bigint,
+    create_serial            numeric,
+    created_at               timestamptz,
+    source                   text,
+    actor                    text,
+    run_id                   text,
+    delete_version_no        bigint,
+    deleted_at               timestamptz,
+    delete_source            text,
+    delete_actor             text,
+    changed_parts            text[],
+    changes                  jsonb,
+    tainted                  boolean,
+    attributes               jsonb,
+    path                     text,
+    cut_off                  boolean,
+    action                   text,
+    author                   text,
+    bypassed_policies        text[],
+    delete_author            text,
+    moved_from               text,
+    moved_from_state         text,
+    moved_to                 text,
+    moved_to_state           text,
+    later_address            text,
+    delete_bypassed_policies text[]
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -30,71 +40,97 @@ declare
 begin
     return query
     with lives as (
-        -- One row for each revision of each object. opened_by identifies the change that wrote the
-        -- revision, and closed_by the change that replaced or removed it. Each is the ID of a run,
-        -- which may have saved several versions, or the version number if there was no run.
+        -- opened_by identifies the change that wrote a revision, and closed_by the change that
+        -- replaced or removed it. Each is the ID of a run, which may have saved several versions,
+        -- or the version number if there was no run.
         select
-            c.*, e.created_at as closed_at, e.source as closed_source, e.actor as closed_actor,
-            coalesce(c.run_id, c.opened_no::text) as opened_by,
-            coalesce(e.run_id, e.version_no::text) as closed_by
-        from kl_internal.history_below(v_state.id, v_path) as h
-        cross join lateral kl_internal.content_of(h.state_id, h.id) as c
-        left join kl_internal.state_versions as e
-            on e.state_id = v_state.id and e.version_no = c.closed_no
+            object.id, object.address, object.deposed, object.path, object.digest, object.opened_no,
+            object.closed_no, listed.later_address, opening.serial, opening.created_at,
+            opening.source, opening.operation, opening.actor, opening.run_id,
+            kl_internal.author_name(opening.imported, opening.identity, opening.actor) as author,
+            ending.created_at as closed_at, ending.source as closed_source,
+            ending.actor as closed_actor,
+            kl_internal.author_name(ending.imported, ending.identity, ending.actor)
+                as closed_author,
+            coalesce(opening.run_id, object.opened_no::text) as opened_by,
+            coalesce(ending.run_id, object.closed_no::text) as closed_by
+        from kl_internal.followed_history(v_state.id, v_path) as listed
+        cross join lateral kl_internal.object_of(v_state.id, listed.id) as object
+        cross join lateral kl_internal.version_of(v_state.id, object.opened_no) as opening
+        left join lateral kl_internal.version_of(v_state.id, object.closed_no) as ending on true
     ),
     ordered as (
         select
-            l.*, lead(l.opened_by) over w as next_opened_by,
-            lag(l.closed_by) over w as last_closed_by,
-            lag(l.document) over w as last_document, lag(l.compared) over w as last_compared,
-            lag(l.provider) over w as last_provider,
-            lag(l.dependencies) over w as last_dependencies,
-            l.digest = lag(l.digest) over w and l.source = 'apply' and exists (
-                select
-                from kl_internal.version_of(l.state_id, l.opened_no) as version
-                where kl_internal.is_rewrite(version.source, version.operation)
-            ) as is_rewrite
-        from lives as l
+            life.*, arrival.*, departure.*,
+            lead(life.opened_by) over at_address = life.closed_by
+                and lead(arrival.moved_from) over at_address is null as is_superseded,
+            -- The previous revision at this address, unless that object has moved away.
+            case when lag(departure.moved_to) over at_address is null
+                then lag(life.closed_by) over at_address
+            end as last_closed_by,
+            lag(life.id) over at_address as last_id, lag(life.digest) over at_address as last_digest
+        from lives as life
+        cross join lateral kl_internal.arrival_of(v_state.id, life.id) as arrival
+        left join lateral kl_internal.departure_of(v_state.id, life.id) as departure on true
         -- Skip intermediate revisions, which the same apply wrote and then replaced or removed.
-        where l.closed_by is distinct from l.opened_by
-        window w as (partition by l.path order by l.opened_no)
+        where life.closed_by is distinct from life.opened_by
+        window at_address as (partition by life.path order by life.opened_no)
+    ),
+    described as (
+        select
+            life.*,
+            case
+                when life.moved_from is not null then 'moved'
+                when life.last_closed_by = life.opened_by and life.is_new then 'replaced'
+                when life.last_closed_by = life.opened_by then 'updated'
+                when life.is_new or life.earlier_id is null then 'added'
+                when life.deposed is not null then 'updated'
+                else 'restored'
+            end as action,
+            case
+                when life.moved_from is not null then life.earlier_id
+                when life.last_closed_by = life.opened_by then life.last_id
+            end as compared_id,
+            life.last_closed_by is distinct from life.opened_by and exists (
+                select
+                from kl_internal.version_of(v_state.id, life.opened_no - 1) as base
+                where base.pruned
+            ) as cut_off
+        from ordered as life
     )
     select
-        o.address, o.deposed,
+        life.address, life.deposed,
         case
-            when o.closed_no is null and v_encrypted then 'encrypted'
-            when o.closed_no is not null and o.next_opened_by = o.closed_by then 'superseded'
-            when o.closed_no is not null then 'removed'
-            when o.last_closed_by <> o.opened_by and not c.cut_off then 'restored'
-            when o.last_closed_by is not null and o.source = 'rollback' then 'restored'
+            when life.closed_no is null and v_encrypted then 'encrypted'
+            when life.moved_to is not null then 'moved'
+            when life.is_superseded then 'superseded'
+            when life.closed_no is not null then 'removed'
+            when life.moved_from is not null then 'current'
+            when life.last_closed_by <> life.opened_by and not life.cut_off then 'restored'
+            when life.last_closed_by is not null and life.source = 'rollback' then 'restored'
             else 'current'
         end,
-        o.opened_no, o.serial, o.created_at, o.source, o.actor, o.run_id,
-        o.closed_no, o.closed_at, o.closed_source, o.closed_actor,
-        p.parts,
-        case when 'attributes' = any (p.parts) then
-            kl_internal.value_changes(v_state.id, o.provider, o.type, o.last_compared, o.compared)
+        life.opened_no, life.serial, life.created_at, life.source, life.actor, life.run_id,
+        life.closed_no, life.closed_at, life.closed_source, life.closed_actor,
+        case
+            when life.digest = life.last_digest
+                and kl_internal.is_rewrite(life.source, life.operation) then '{replaced}'
+            else difference.changed_parts
         end,
-        o.document @> '{"status": "tainted"}', o.attributes, o.path, c.cut_off
-    from ordered as o
-    cross join lateral (
-        select o.last_closed_by is distinct from o.opened_by and exists (
-            select
-            from kl_internal.state_versions as v
-            where v.state_id = v_state.id and v.version_no = o.opened_no - 1 and v.pruned
-        )
-    ) as c (cut_off)
-    cross join lateral (
-        select case
-            when o.is_rewrite then '{replaced}'
-            when o.last_closed_by = o.opened_by then kl_internal.changed_parts(
-                o.last_document, o.last_provider, o.last_dependencies,
-                o.document, o.provider, o.dependencies
-            )
-        end
-        offset 0
-    ) as p (parts)
-    order by o.path collate "C", o.opened_no;
+        difference.changes, revision.document @> '{"status": "tainted"}',
+        kl_internal.attributes_of(v_state.id, life.id), life.path, life.cut_off, life.action,
+        life.author, kl_internal.bypassed_policies(v_state.id, life.opened_no), life.closed_author,
+        life.moved_from, life.moved_from_state, life.moved_to, life.moved_to_state,
+        life.later_address, kl_internal.bypassed_policies(v_state.id, life.closed_no)
+    from described as life
+    cross join lateral kl_internal.revision_of(v_state.id, life.id) as revision
+    left join lateral kl_internal.compare_contents(v_state.id, life.compared_id, life.id)
+        as difference on true
+    order by
+        kl_internal.natural_path(coalesce(
+            kl_internal.object_path(life.later_address, life.deposed), life.path
+        )) collate "C",
+        life.opened_no;
 end;
 $$;
 
@@ -102,10 +138,111 @@ comment on function kl.resource_timeline(text, text) is
 'Show the history of a resource: one row for each change, with the changed attributes.
 
 p_address: an instance, or a resource, module or output. An apply is one change, however often
-Terraform saved during it. status: current; restored (added again after a removal, or by a
-rollback); superseded (changed later); removed; encrypted (the client encrypts the state now).
-changes, changed_parts: as in kl.diff_versions. changed_parts is {replaced} if kl apply has replaced
-the object with an equal one. cut_off: kl prune has removed the earlier history, so the object may
-be older.
+Terraform saved during it. action: what the change did: added, updated, replaced, moved, or restored
+(the same object is back in the state). status: what became of it: current; restored (added again
+after a removal, or by a rollback); superseded (changed later); moved; removed; encrypted (the
+client encrypts the state now). changes, changed_parts: as in kl.diff_versions. changed_parts is
+{replaced} if kl apply has replaced the object with an equal one. cut_off: kl prune has removed the
+earlier history, so the object may be older. author, bypassed_policies: as in kl.activity.
+An object that has moved to p_address brings the rows of its earlier addresses, in which
+later_address says where it went. moved_from, moved_to: the other address of a move.
+moved_from_state, moved_to_state: the other state of a move between states, which keeps its own part
+of the history. They are null within one state, and "" if you cannot view a state of that name.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.
 Tags: analysts, report.';
+
+-- The revisions at or below p_path, and those that their objects had before they moved there.
+-- later_address is null for the former, and the address at which the object arrived for the latter.
+create or replace function kl_internal.followed_history(p_state_id uuid, p_path text)
+returns table (id bigint, later_address text)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select distinct on (listed.id) listed.id, listed.later_address
+    from kl_internal.history_below(p_state_id, p_path) as object
+    cross join lateral (
+        select object.id, null
+        union all
+        select earlier.id, object.address
+        from kl_internal.link_to(p_state_id, object.id) as link
+        cross join lateral kl_internal.earlier_revisions(p_state_id, link.previous_id) as earlier
+        where link.relation = 'moved'
+    ) as listed (id, later_address)
+    order by listed.id, listed.later_address is not null, object.opened_no;
+$$;
+
+-- How the run that wrote the revision p_id came by its object, in one row. earlier_id: the object's
+-- last revision before that run. is_new: the run has created the object.
+create or replace function kl_internal.arrival_of(p_state_id uuid, p_id bigint)
+returns table (earlier_id bigint, is_new boolean, moved_from text, moved_from_state text)
+language plpgsql stable rows 1
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_object constant kl_internal.objects := (
+        select object from kl_internal.object_of(p_state_id, p_id) as object
+    );
+    v_link   kl_internal.predecessors;
+begin
+    earlier_id := p_id;
+    loop
+        select link.* into v_link from kl_internal.link_to(p_state_id, earlier_id) as link;
+        is_new := v_link.relation is not distinct from 'successor';
+        earlier_id := case when not is_new then v_link.previous_id end;
+        moved_from := coalesce(v_link.previous_address, moved_from);
+        exit when not exists (
+            select
+            from kl_internal.object_of(p_state_id, earlier_id) as earlier
+            cross join lateral kl_internal.version_of(p_state_id, earlier.opened_no) as save
+            cross join kl_internal.version_of(p_state_id, v_object.opened_no) as last_save
+            where save.run_id = last_save.run_id
+        );
+    end loop;
+    if v_link.relation = 'moved' and v_link.previous_id is null then
+        moved_from_state := kl_internal.viewable_name((
+            select min(move.other_state)
+            from kl_internal.moves as move
+            where move.state_id = p_state_id and move.version_no = v_object.opened_no
+        ));
+    elsif is_new or v_link.relation is null then
+        moved_from := null;  -- the run has moved only its own new object
+    end if;
+    return next;
+end;
+$$;
+
+-- Where the object went whose revision p_id has ended by a move. No row after any other end.
+create or replace function kl_internal.departure_of(p_state_id uuid, p_id bigint)
+returns table (moved_to text, moved_to_state text)
+language plpgsql stable rows 1
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return query
+    select follower.address, null
+    from kl_internal.links_from(p_state_id, p_id) as link
+    cross join lateral kl_internal.object_of(p_state_id, link.id) as follower
+    where link.relation = 'moved'
+    union all
+    select move.to_address, kl_internal.viewable_name(move.other_state)
+    from kl_internal.object_of(p_state_id, p_id) as object
+    cross join lateral kl_internal.moves_from(p_state_id, object.address) as move
+    where move.version_no = object.closed_no and move.other_state is not null
+    limit 1;
+end;
+$$;
+
+-- p_name if the caller may view a state with this short name, or else ''.
+create or replace function kl_internal.viewable_name(p_name text)
+returns text
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    select coalesce(min(state.short_name), '')
+    from kl_internal.secured_states as state
+    where state.short_name = p_name;
+$$;

@@ -29,7 +29,9 @@ returns table (
     ci_run             text,
     proven             text[],
     person_id          text,
-    changed_outputs    bigint
+    changed_outputs    bigint,
+    author             text,
+    bypassed_policies  text[]
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -47,7 +49,9 @@ begin
             where t.state_id = v.state_id and r.saves @> t.version_no
             order by t.tag
         ),
-        d.added + d.changed, d.changed + d.removed, r.from_no, a.*, d.outputs
+        d.added + d.changed, d.changed + d.removed, r.from_no, a.*, d.outputs,
+        kl_internal.author_name(v.imported, v.identity, v.actor),
+        kl_internal.bypassed_policies(v.state_id, v.version_no)
     from kl_internal.latest_runs(v_state, p_limit, p_every_save) as r
     cross join lateral kl_internal.version_of(v_state.id, r.to_no) as v
     cross join lateral kl_internal.author_of(v) as a
@@ -58,7 +62,7 @@ begin
             count(*) filter (where not k.is_output and c.old_id + c.new_id is not null),
             count(*) filter (where not k.is_output and c.new_id is null),
             count(*) filter (where k.is_output)
-        from kl_internal.own_changes(v_state.id, r.from_no, r.to_no, o.others) as c
+        from kl_internal.followed_changes(v_state.id, r.from_no, r.to_no, o.others) as c
         cross join lateral (select starts_with(c.path, E'output\x02')) as k (is_output)
     ) as d (added, changed, removed, outputs)
         on kl_internal.can_compare(v_state.id, r.from_no, r.to_no, o.others)
@@ -73,11 +77,11 @@ Terraform may save several versions during one apply. They share a run_id and ap
 the last version, even if other runs saved in between. Refreshes that found nothing are left out,
 unless they wrote the current version or a tagged one. versions: how many versions the row stands
 for. from_version_no: the version before the first of them. added, changed and removed count the
-resource objects of this run alone; opened is added + changed, and closed is changed + removed. They
-are null if a version to compare was encrypted by the client, or pruned. changed_outputs: how many
-outputs the run added, changed or removed. token_name, person, git_commit, ci_run, proven,
-person_id: as in kl.version_author. p_every_save: a row for each version. p_limit: the maximum
-number of rows.
+resource objects of this run alone, and a moved one is changed; opened is added + changed, and
+closed is changed + removed. They are null if a version to compare was encrypted by the client, or
+pruned. changed_outputs: how many outputs the run added, changed or removed. token_name, person,
+git_commit, ci_run, proven, person_id, author, bypassed_policies: as in kl.version_author.
+p_every_save: a row for each version. p_limit: the maximum number of rows.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: analysts, report.';
 

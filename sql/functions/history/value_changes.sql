@@ -1,6 +1,27 @@
 -- These functions compute the differences between two revisions of an object, for diffs and
 -- timelines.
 
+-- The attributes of a revision, or the value of an output. They contain secrets, so only compare
+-- them. Null if there is no such revision.
+create or replace function kl_internal.unmasked_values(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable strict
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return (
+        select coalesce(
+            coalesce(object.abbreviated, kl_internal.projected(object.body)) -> case
+                when starts_with(object.address, 'output.') then 'value'
+                else 'attributes'
+            end,
+            'null'
+        )
+        from kl_internal.object_of(p_state_id, p_id) as object
+    );
+end;
+$$;
+
 -- The paths where the attributes differ: [{"path": "a.b[0]", "old": ..., "new": ...}]. old or new
 -- is missing if that side does not have the path. p_old and p_new are pairs of [real, masked]
 -- attributes, from the column "compared" of kl_internal.contents. The function compares the real
@@ -26,7 +47,9 @@ declare
     v_schema  jsonb;
 begin
     -- The schema is needed only to tell sets from lists, so load it only if an array has changed.
-    if p_type <> '' and v_changes @? '$[*].path ? (@ like_regex "[[][0-9]")' then
+    if p_type <> ''
+        and v_changes @? '$[*] ? (@.path like_regex "[[][0-9]" || @.old.type() == "array")'
+    then
         v_schema := kl_internal.type_block(p_state_id, p_type, p_provider);
     end if;
     if v_schema is null then
@@ -54,8 +77,7 @@ set search_path = pg_catalog, pg_temp
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
-    v_type   text := jsonb_typeof(p_old);
-    v_is_set constant boolean := v_type = 'array' and kl_internal.is_set(p_schema);
+    v_type constant text := jsonb_typeof(p_old);
 begin
     if v_type is distinct from jsonb_typeof(p_new) or v_type not in ('object', 'array') then
         -- Say which masked parts of a string have changed, or both sides could look the same.
@@ -69,88 +91,85 @@ begin
             || case when p_old is null then '{}' else jsonb_build_object('old', p_old) end
             || case when p_new is null then '{}' else jsonb_build_object('new', p_new) end
         );
+    elsif v_type = 'array' then
+        return kl_internal.changes_of_array(p_path, p_real_old, p_real_new, p_old, p_new, p_schema);
     end if;
     return (
-        select coalesce(jsonb_agg(c.change order by m.no, c.no), '[]')
-        from (
-            select
-                row_number() over (order by k.key collate "C"), k.key,
-                p_path || case
-                    when k.key !~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '[' || to_json(k.key) || ']'
-                    when p_path = '' then k.key
-                    else '.' || k.key
-                end,
-                p_real_old -> k.key, p_real_new -> k.key, p_old -> k.key, p_new -> k.key
-            from jsonb_object_keys(case v_type when 'object' then p_old || p_new end) as k (key)
-            where p_real_old -> k.key is distinct from p_real_new -> k.key
-            union all
-            select
-                i.no, '0', p_path || '[' || i.no || ']',
-                p_real_old -> i.no, p_real_new -> i.no, p_old -> i.no, p_new -> i.no
-            from generate_series(0, case when v_type = 'array' and not v_is_set
-                then greatest(jsonb_array_length(p_old), jsonb_array_length(p_new))
-            end - 1) as i (no)
-            where p_real_old -> i.no is distinct from p_real_new -> i.no
-            union all
-            select
-                pair.no, '0', p_path || '[' || coalesce(pair.new_no, pair.old_no) || ']',
-                p_real_old -> pair.old_no, p_real_new -> pair.new_no, p_old -> pair.old_no,
-                p_new -> pair.new_no
-            from kl_internal.set_differences(p_real_old, p_real_new, p_schema)
-                with ordinality as pair (old_no, new_no, no)
-            where v_is_set
-        ) as m (no, key, path, real_old, real_new, old, new)
+        select coalesce(jsonb_agg(below.change order by field.key collate "C", below.no), '[]')
+        from jsonb_object_keys(p_old || p_new) as field (key)
         cross join lateral jsonb_array_elements(kl_internal.changes_below(
-            m.path, m.real_old, m.real_new, m.old, m.new, kl_internal.member_schema(p_schema, m.key)
-        )) with ordinality as c (change, no)
+            kl_internal.field_path(p_path, field.key), p_real_old -> field.key,
+            p_real_new -> field.key, p_old -> field.key, p_new -> field.key,
+            kl_internal.member_schema(p_schema, field.key)
+        )) with ordinality as below (change, no)
+        where p_real_old -> field.key is distinct from p_real_new -> field.key
     );
 end;
 $$;
 
--- Return the array indexes of the elements that only one of the sets p_old and p_new has, with null
--- for the other side. If each set has exactly one unmatched element, and the two agree in more than
--- half of their fields, return both in one row. A diff then shows only the fields that differ.
-create or replace function kl_internal.set_differences(p_old jsonb, p_new jsonb, p_schema jsonb)
-returns table (old_no integer, new_no integer)
-language sql immutable parallel safe rows 2
+-- changes_below for two arrays. A path has an element's new index, or the old one if it is removed.
+-- A new order is a change of the array itself, unless that is a set. It shows both arrays if
+-- nothing else differs. Otherwise, the unchanged elements would bury the changed ones.
+create or replace function kl_internal.changes_of_array(
+    p_path     text,
+    p_real_old jsonb,
+    p_real_new jsonb,
+    p_old      jsonb,
+    p_new      jsonb,
+    p_schema   jsonb
+)
+returns jsonb
+language plpgsql immutable parallel safe
 set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
+declare
+    v_changes      jsonb;
+    v_is_reordered boolean;
+begin
     with elements as materialized (
-        select
-            side.is_new, item.no::integer - 1 as no,
-            kl_internal.plain_form(
-                item.value, kl_internal.member_schema(p_schema, '0'), false, true
-            ) as form
-        from (values (false, p_old, p_new), (true, p_new, p_old)) as side (is_new, own, other)
-        cross join jsonb_path_query(side.own, '$[*]') with ordinality as item (value, no)
-        where item.value not in (select jsonb_path_query(side.other, '$[*]'))
-    ),
-    unmatched as materialized (
-        select element.*
-        from elements as element
-        where not exists (
-            select
-            from elements as other
-            where other.is_new <> element.is_new
-                and coalesce(other.form, 'null') = coalesce(element.form, 'null')
-        )
-    ),
-    pair as materialized (
-        select old.no as old_no, new.no as new_no
-        from unmatched as old
-        join unmatched as new on new.is_new and not old.is_new
-        where (select count(*) from unmatched) = 2 and (
-            select avg((old.form -> name is not distinct from new.form -> name)::integer) > 0.5
-            from kl_internal.member_names(old.form, new.form) as name
-        )
+        select element.*, coalesce(element.new_no, element.old_no) as no
+        from kl_internal.matched_elements(p_real_old, p_real_new, p_schema) as element
     )
-    select pair.old_no, pair.new_no from pair
-    union all
     select
-        case when not single.is_new then single.no end, case when single.is_new then single.no end
-    from unmatched as single
-    where not exists (select from pair)
-    order by 1, 2;
+        (
+            select jsonb_agg(below.change order by element.no, element.new_no nulls first, below.no)
+            from elements as element
+            cross join lateral jsonb_array_elements(kl_internal.changes_below(
+                format('%s[%s]', p_path, element.no), p_real_old -> element.old_no,
+                p_real_new -> element.new_no, p_old -> element.old_no, p_new -> element.new_no,
+                kl_internal.member_schema(p_schema, '0')
+            )) with ordinality as below (change, no)
+            where not element.is_equal
+        ),
+        (
+            select array_agg(kept.old_no order by kept.new_no)
+                <> array_agg(kept.old_no order by kept.old_no)
+            from elements as kept
+            where num_nulls(kept.old_no, kept.new_no) = 0
+        )
+    into v_changes, v_is_reordered;
+
+    if v_is_reordered is not true or kl_internal.is_set(p_schema) then
+        return coalesce(v_changes, '[]');
+    elsif v_changes is null then
+        return jsonb_build_array(jsonb_build_object('path', p_path, 'old', p_old, 'new', p_new));
+    end if;
+    return jsonb_build_object('path', p_path, 'old', '(old order)', 'new', '(new order)')
+        || v_changes;
+end;
+$$;
+
+-- The path of the field p_key of the object at p_path. Inlined.
+create or replace function kl_internal.field_path(p_path text, p_key text)
+returns text
+language sql stable parallel safe
+as $$
+    select p_path || case
+        when p_key !~ '^[A-Za-z_][A-Za-z0-9_-]*$' then '[' || pg_catalog.to_json(p_key)::text || ']'
+        when p_path = '' then p_key
+        else '.' || p_key
+    end;
 $$;
 
 -- Return the names of the top-level fields that differ between two revisions of an object, such as

@@ -20,6 +20,8 @@ begin
         union all
         select d.* from kl_internal.damaged_summary(v_state) as d
         union all
+        select d.* from kl_internal.damaged_history(v_state.id) as d
+        union all
         select d.* from kl_internal.damaged_flags(v_state) as d;
     end if;
 end;

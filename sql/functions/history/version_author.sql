@@ -1,6 +1,7 @@
 create or replace function kl.version_author(p_state text, p_version text default 'current')
 returns table (
-    token_name text, person text, git_commit text, ci_run text, proven text[], person_id text
+    token_name text, person text, git_commit text, ci_run text, proven text[], person_id text,
+    author text, bypassed_policies text[]
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -10,7 +11,9 @@ declare
     v_version_no bigint := kl.version_no(p_state, p_version);
 begin
     return query
-    select a.*
+    select
+        a.*, kl_internal.author_name(v.imported, v.identity, v.actor),
+        kl_internal.bypassed_policies(v.state_id, v.version_no)
     from kl_internal.state_versions as v
     cross join lateral kl_internal.author_of(v) as a
     where v.state_id = v_state_id and v.version_no = v_version_no;
@@ -22,7 +25,8 @@ comment on function kl.version_author(text, text) is
 
 proven: the names of the columns that an identity provider has verified. The client reported the
 others. person_id: the verified OpenID Connect claim oid or sub. It is set only if person comes from
-the claim preferred_username, which does not count as proven.
+the claim preferred_username, which does not count as proven. author: the person, or the name of the
+token if no person is known. bypassed_policies: as in kl.activity.
 Raises: KL001, KL101, KL102, KL201, KL202, KL206.
 Tags: analysts, report.';
 
@@ -64,4 +68,23 @@ as $$
     -- not the author's.
     select null, p_version.actor, null, null, '{}', null
     where p_version.imported;
+$$;
+
+-- The enforced policies that a version has bypassed, or null.
+create or replace function kl_internal.bypassed_policies(p_state_id uuid, p_version_no bigint)
+returns text[]
+language plpgsql stable strict
+security definer  -- analysts call it through kl.activity
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+begin
+    return (
+        select array(select jsonb_array_elements_text(event.detail -> 'policies'))
+        from kl_internal.events as event
+        where event.state_id = p_state_id and event.kind = 'bypass_policy'
+            and event.detail ->> 'version_no' = p_version_no::text
+    );
+end;
 $$;

@@ -1,48 +1,22 @@
--- This view is not a security barrier, so that any condition on an address or a type applies before
--- the costly masking. It relies on the barrier of kl_internal.object_periods for access control,
--- and must therefore join no other table.
+-- This view relies on the barrier of kl_internal.object_periods for access control, and must
+-- therefore join no other table.
 create or replace view kl.inventory_history as
 select
     object.state_id, object.state_name, object.address, object.module, object.mode, object.type,
     object.name, kl_internal.projected(object.index_key::json) as index_key,
     object.deposed as deposed_key, object.provider,
     kl_internal.path_address(object.config_path) as config_address, object.path,
-    object.resource_id, kl_internal.indexable(shown.attributes ->> 'arn') as arn, shown.attributes,
+    object.resource_id, kl_internal.indexable(object.attributes ->> 'arn') as arn,
+    object.attributes,
     -- agreed_account and agreed_region are the only account and region that the objects of this
-    -- provider configuration name (agreed_locations.sql). Try them first, because reading the
-    -- object's own values requires masking its attributes, which is slow.
-    coalesce(object.agreed_account, kl_internal.object_account(
-        'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
-    )) as account,
-    coalesce(object.agreed_region, kl_internal.object_region(
-        'managed', object.type, kl_internal.attributes_of(object.state_id, object.id)
-    )) as region,
-    kl_internal.object_tags(object.type, shown.attributes) as tags,
-    kl_internal.tags_status(object.type, shown.attributes) as tags_status,
-    object.agreed_account is not null
-        and kl_internal.object_account('managed', object.type, shown.attributes) is null
-        as account_inferred,
-    object.agreed_region is not null
-        and kl_internal.object_region('managed', object.type, shown.attributes) is null
-        as region_inferred,
+    -- provider configuration name (agreed_locations.sql).
+    coalesce(object.agreed_account, object.account) as account,
+    coalesce(object.agreed_region, object.region) as region, object.tags, object.tags_status,
+    object.agreed_account is not null and object.account is null as account_inferred,
+    object.agreed_region is not null and object.region is null as region_inferred,
     object.first_seen_at, object.changed_at, object.valid_from, object.valid_to,
-    coalesce((
-        select cached.properties
-        from kl_internal.resource_cache as cached
-        where cached.state_id = object.state_id and cached.id = object.id and cached.state_id
-            not in (select backlog.state_id from kl_internal.cache_backlog as backlog)
-    ), kl_internal.properties_of(shown.attributes)) as properties,
-    object.age_known
-from kl_internal.object_periods as object
-cross join lateral (
-    select (
-        select shown.attributes
-        from kl_internal.shown_objects as shown
-        where shown.state_id = object.state_id and shown.id = object.id
-    )
-    -- "offset 0" masks the attributes once for all columns, and only if the query needs them.
-    offset 0
-) as shown (attributes);
+    kl_internal.properties_of(object.attributes) as properties, object.age_known
+from kl_internal.object_periods as object;
 
 comment on view kl.inventory_history is
 'The inventory over time: one row for each period in which a managed object stayed the same.
@@ -114,7 +88,8 @@ select
     coalesce(link.changed_at, written.created_at) as changed_at,
     period.valid_from, period.valid_to,
     kl_internal.is_age_known(link.first_seen_at, link.is_found, opening.follows_unknown)
-        as age_known
+        as age_known,
+    written.attributes, written.tags, written.tags_status, written.account, written.region
 from (
     select indexed.* from kl_internal.indexed_changes as indexed
     union all

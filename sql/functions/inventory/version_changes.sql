@@ -1,6 +1,7 @@
 -- Return what a version did to the resource objects of its state: one row for each object that it
 -- wrote or removed. old_id and new_id refer to kl_internal.objects. is_inventory: new_id is a
--- managed object's row that this version wrote.
+-- managed object's row that this version wrote. compared_id: the old side of new_id's diff. After a
+-- move or a replacement, that is the old_id of another row, possibly of an earlier version.
 --
 -- The column "change" compares addresses, like kl.diff_versions. The column "action" says what
 -- happened to a managed object, from its predecessor (predecessors.sql). An event can take several
@@ -20,7 +21,8 @@ returns table (
     type         text,
     change       text,
     action       text,
-    is_inventory boolean
+    is_inventory boolean,
+    compared_id  bigint
 )
 language plpgsql stable rows 20
 security definer  -- analysts call it through views
@@ -62,7 +64,15 @@ begin
             when v_version.follows_unknown then 'found'
             else 'added'
         end,
-        block.mode = 'managed' and opened.id is not null
+        block.mode = 'managed' and opened.id is not null,
+        case
+            when changed.new_id is null then null
+            when block.mode <> 'managed' then changed.old_id
+            when link.relation = 'moved' then link.previous_id
+            when link.relation = 'successor' and kl_internal.is_replacement(link)
+                then link.previous_id
+            else changed.old_id
+        end
     from (
         select changed.path, changed.old_id, changed.new_id
         from kl_internal.changed_objects(p_state_id, v_from_no, p_version_no) as changed

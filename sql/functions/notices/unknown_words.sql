@@ -31,7 +31,7 @@ as $$
         ),
         ('actions', '{planned_changes}', '{no-op, create, read, update, delete, forget}'),
         ('change', '{resource_changes}', '{added, changed, removed}'),
-        ('change', '{diff_versions}', '{added, changed, removed, encrypted}'),
+        ('change', '{diff_versions}', '{added, changed, moved, removed, encrypted}'),
         (
             'coverage', '{refresh_coverage}',
             '{covered, never refreshed, failed, superseded, outdated, encrypted}'

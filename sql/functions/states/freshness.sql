@@ -11,11 +11,14 @@ select
     now() - greatest(a.created_at, r.created_at) as age,
     (
         select state.drift_failed_no from kl_internal.states as state where state.id = s.id
-    ) as drift_failed_version_no
+    ) as drift_failed_version_no,
+    a.author as last_apply_author
 from kl_internal.visible_states as s
 join kl_internal.state_versions as w on w.state_id = s.id and w.version_no = s.version_no
 left join lateral (
-    select v.created_at, v.version_no, v.actor
+    select
+        v.created_at, v.version_no, v.actor,
+        kl_internal.author_name(v.imported, v.identity, v.actor) as author
     from kl_internal.state_versions as v
     where v.state_id = s.id and (v.source = 'apply' or v.imported)
     order by v.version_no desc
@@ -50,6 +53,8 @@ comment on column kl.freshness.last_write_source is 'How the current version was
 comment on column kl.freshness.last_apply_at is 'When the last apply saved the state.';
 comment on column kl.freshness.last_apply_version_no is 'The version that the last apply saved.';
 comment on column kl.freshness.last_apply_actor is 'Who ran the last apply.';
+comment on column kl.freshness.last_apply_author is
+'The last apply''s author, as in kl.activity.';
 comment on column kl.freshness.last_refresh_at is 'When the state was last refreshed.';
 comment on column kl.freshness.last_refresh_version_no is 'The version of the last refresh.';
 comment on column kl.freshness.last_refresh_actor is 'Who ran the last refresh.';

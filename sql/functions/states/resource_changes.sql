@@ -21,20 +21,11 @@ select
     ) as run_id,
     listed.change, listed.address, listed.deposed as deposed_key, listed.type,
     kl_internal.changed_parts_of(listed.state_id, listed.old_id, listed.new_id) as changed_parts,
-    kl_internal.attribute_changes_of(
-        listed.state_id,
-        case
-            -- After a move or a replacement, the old object may belong to another row of this view,
-            -- so look it up in predecessors.
-            when listed.action in ('moved', 'replaced') then (
-                select link.previous_id
-                from kl_internal.predecessors as link
-                where link.state_id = listed.state_id and link.id = listed.new_id
-            )
-            else listed.old_id
-        end,
-        listed.new_id
-    ) as changes,
+    case
+        when listed.is_indexed then listed.changes
+        -- Compare here, outside the barrier, so that all conditions of the query apply first.
+        else kl_internal.attribute_changes_of(listed.state_id, listed.compared_id, listed.new_id)
+    end as changes,
     kl_internal.other_changes_of(listed.state_id, listed.old_id, listed.new_id) as other_changes,
     (
         select object.path
@@ -79,7 +70,12 @@ select
         from kl_internal.predecessors as link
         where listed.action = 'replaced'
             and link.state_id = listed.state_id and link.id = listed.new_id
-    ) as previous_resource_id
+    ) as previous_resource_id,
+    (
+        select kl_internal.author_name(version.imported, version.identity, version.actor)
+        from kl_internal.state_versions as version
+        where version.state_id = listed.state_id and version.version_no = listed.version_no
+    ) as author
 from kl_internal.listed_changes as listed;
 
 comment on view kl.resource_changes is
@@ -101,8 +97,8 @@ comment on column kl.resource_changes.actor is
 comment on column kl.resource_changes.run_id is
 'The ID of Terraform''s lock, or of a run. All versions that one apply saved share it.';
 comment on column kl.resource_changes.change is
-'added, changed or removed, as in kl.diff_versions. It describes the address, so a move appears as a
-removal and an addition. The column action says what happened to the object itself.';
+'added, changed or removed. It describes the address, so a move appears as a removal and an
+addition. The column action says what happened to the object itself.';
 comment on column kl.resource_changes.address is 'The address of the resource instance.';
 comment on column kl.resource_changes.deposed_key is 'The key of a deposed object, or else null.';
 comment on column kl.resource_changes.type is 'The resource type, such as aws_instance.';
@@ -140,6 +136,7 @@ comment on column kl.resource_changes.state_deleted_at is
 'When the state was deleted. Null if it exists.';
 comment on column kl.resource_changes.previous_resource_id is
 'The attribute "id" of the object that was replaced. It is masked if it is secret.';
+comment on column kl.resource_changes.author is 'Who made the change, as in kl.activity.';
 
 -- The changes that the caller may see, newest first. The view sorts them itself, because PostgreSQL
 -- does not push a query's "order by" into a security barrier. With this order, a query for the
@@ -150,13 +147,13 @@ as
 select changed.*
 from (
     (
-        select indexed.*
+        select true as is_indexed, indexed.*
         from kl_internal.indexed_changes as indexed
         order by indexed.created_at desc
     )
     union all
     (
-        select computed.*
+        select false, computed.*
         from kl_internal.unindexed_changes as computed
         order by computed.created_at desc
     )
@@ -176,9 +173,9 @@ where changed.change is not null and case
 end is not null  -- the "case" keeps the condition from lowering the planner's row estimate
 order by changed.created_at desc;
 
--- The next three functions return the columns changed_parts, changes and other_changes of
--- kl.resource_changes, for two IDs in kl_internal.objects. They are separate so that a query
--- computes only the columns that it reads.
+-- The next two functions return the columns changed_parts and other_changes of kl.resource_changes,
+-- for two IDs in kl_internal.objects. They are separate so that a query computes only the columns
+-- that it reads.
 create or replace function kl_internal.changed_parts_of(
     p_state_id uuid,
     p_old_id   bigint,
@@ -190,8 +187,6 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set enable_mergejoin = off  -- a merge join would read the whole state for each object
-set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
@@ -199,41 +194,6 @@ begin
         select difference.changed_parts
         from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
     );
-end;
-$$;
-
-create or replace function kl_internal.attribute_changes_of(
-    p_state_id uuid,
-    p_old_id   bigint,
-    p_new_id   bigint
-)
-returns jsonb
-language plpgsql stable strict
-security definer  -- analysts call it through kl.resource_changes
-set search_path = pg_catalog, pg_temp
-set enable_nestloop = on  -- the caller may turn it off
-set enable_seqscan = off  -- the table grows
-set enable_mergejoin = off  -- a merge join would read the whole state for each object
-set enable_hashjoin = off  -- a hash join would read the whole state for each object
-set plan_cache_mode = force_generic_plan  -- plan once
-as $$
-declare
-    v_type     text;
-    v_provider text;
-    v_sides    jsonb[];
-begin
-    -- Read the old and the new content in one scan, because starting a scan takes longer than
-    -- masking an object.
-    select
-        min(content.type), min(content.provider), array_agg(content.compared order by side.number)
-    into v_type, v_provider, v_sides
-    from (values (1, p_old_id), (2, p_new_id)) as side (number, id)
-    cross join lateral kl_internal.content_of(p_state_id, side.id) as content;
-    -- Each side is a pair of [real, masked] attributes. Compare the real ones.
-    if v_sides[1] -> 0 = v_sides[2] -> 0 then
-        return null;
-    end if;
-    return kl_internal.value_changes(p_state_id, v_provider, v_type, v_sides[1], v_sides[2]);
 end;
 $$;
 
@@ -248,14 +208,50 @@ security definer  -- analysts call it through kl.resource_changes
 set search_path = pg_catalog, pg_temp
 set enable_nestloop = on  -- the caller may turn it off
 set enable_seqscan = off  -- the table grows
-set enable_mergejoin = off  -- a merge join would read the whole state for each object
-set enable_hashjoin = off  -- a hash join would read the whole state for each object
 set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 begin
     return (
         select difference.other_changes
         from kl_internal.compare_contents(p_state_id, p_old_id, p_new_id) as difference
+    );
+end;
+$$;
+
+-- The differences between the attributes of two revisions, as for value_changes, or null if there
+-- are none. p_shown: the masked attributes of p_new_id, if the caller has them already.
+create or replace function kl_internal.attribute_changes_of(
+    p_state_id uuid,
+    p_old_id   bigint,
+    p_new_id   bigint,
+    p_shown    jsonb default null
+)
+returns jsonb
+language plpgsql stable
+security definer  -- analysts call it through kl.resource_changes
+set search_path = pg_catalog, pg_temp
+set enable_nestloop = on  -- the caller may turn it off
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_old constant jsonb := kl_internal.unmasked_values(p_state_id, p_old_id);
+    v_new constant jsonb := kl_internal.unmasked_values(p_state_id, p_new_id);
+begin
+    -- A null side is pruned, or in another state.
+    if (v_old <> v_new) is not true then
+        return null;
+    end if;
+    return (
+        select kl_internal.value_changes(
+            p_state_id, coalesce(object.provider, block.provider), block.type,
+            jsonb_build_array(v_old, kl_internal.attributes_of(p_state_id, p_old_id)),
+            jsonb_build_array(
+                v_new, coalesce(p_shown, kl_internal.attributes_of(p_state_id, p_new_id))
+            )
+        )
+        from kl_internal.object_of(p_state_id, p_new_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
     );
 end;
 $$;

@@ -7,7 +7,8 @@ select
     object.schema_version, object.attributes, object.sensitive_attributes, object.dependencies,
     object.create_before_destroy, object.create_version_no, object.create_serial, object.created_at,
     object.create_actor, object.config_address, object.path, object.resource_id, object.arn,
-    object.first_seen_at, object.age_known, object.hidden_words, object.bytes
+    object.first_seen_at, object.age_known, object.hidden_words, object.bytes,
+    object.create_author
 from (
     select object.*, generate_subscripts('{1}'::integer[], 1)
     from kl_internal.secured_resources as object
@@ -34,7 +35,8 @@ select
     kl_internal.path_address(c.config_path) as config_address, c.path, c.resource_id, c.arn,
     coalesce(link.first_seen_at, v.created_at) as first_seen_at,
     kl_internal.is_age_known(link.first_seen_at, link.is_found, v.follows_unknown) as age_known,
-    c.hidden_words, c.bytes
+    c.hidden_words, c.bytes,
+    kl_internal.author_name(v.imported, v.identity, v.actor) as create_author
 from kl_internal.current_resources as c
 left join kl_internal.predecessors as link on link.state_id = c.state_id and link.id = c.id
 left join kl_internal.state_versions as v on v.state_id = c.state_id and v.version_no = c.opened_no;
@@ -79,6 +81,8 @@ comment on column kl.resources.created_at is
 'When the object''s current content was written. For the object''s age, see first_seen_at.';
 comment on column kl.resources.create_actor is
 'Who wrote the object''s current content: its last editor, not its creator.';
+comment on column kl.resources.create_author is
+'The author of create_version_no, as in kl.activity.';
 comment on column kl.resources.first_seen_at is
 'When the object first appeared. An edit, a move and a prune keep this time; a replacement does
 not. See age_known.';

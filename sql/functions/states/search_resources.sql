@@ -7,7 +7,8 @@ returns table (
     version_no  bigint,
     changed_at  timestamptz,
     actor       text,
-    path        text
+    path        text,
+    author      text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -27,7 +28,9 @@ declare
     ));
 begin
     return query
-    select r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path
+    select
+        r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor, r.path,
+        r.author
     from kl_internal.searched_resources(v_state_id) as r
     where lower(r.path) like all (v_patterns)
         or v_is_id and (
@@ -42,7 +45,8 @@ comment on function kl.search_resources(text, text) is
 
 p_text: all words must be in the address. One word with a digit or one of ":/-" is also looked up in
 IDs and ARNs, unless they are masked. Case is ignored. An empty string finds everything. p_state:
-only this state. actor, changed_at: who changed the resource last, and when.
+only this state. actor, changed_at: who changed the resource last, and when. author: that actor as
+in kl.activity.
 Raises: KL001, KL101, KL102, KL201, KL206.
 Tags: analysts, report.';
 
@@ -61,7 +65,8 @@ returns table (
     changed_at  timestamptz,
     actor       text,
     path        text,
-    exact       boolean
+    exact       boolean,
+    author      text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -88,13 +93,15 @@ begin
                     where s.state_id = r.state_id
                 )),
                 r.state_id, r.address, r.module, r.type, r.version_no, r.changed_at, r.actor,
-                r.path, true
+                r.path, true, r.author
             from kl_internal.searched_resources(v_state_id) as r
             where r.resource_id = v_id or r.arn = v_id;
             exit when found;
         end if;
         return query
-        select coalesce(p_state, s.short_name), r.*, false
+        select
+            coalesce(p_state, s.short_name), r.state_id, r.address, r.module, r.type, r.version_no,
+            r.changed_at, r.actor, r.path, false, r.author
         from kl.search_resources(v_id, p_state) as r
         left join kl_internal.secured_states as s on p_state is null and s.state_id = r.state_id;
         exit when found;
@@ -117,7 +124,7 @@ Tags: analysts, report.';
 create or replace function kl_internal.searched_resources(p_state_id uuid)
 returns table (
     state_id uuid, address text, module text, type text, version_no bigint, changed_at timestamptz,
-    actor text, path text, resource_id text, arn text
+    actor text, path text, resource_id text, arn text, author text
 )
 language sql stable
 as $$
@@ -127,11 +134,11 @@ as $$
             when strpos(r.module, '[') = 0 then r.module
             else kl_internal.path_address(kl_internal.config_path(r.module))
         end,
-        r.type, r.opened_no, r.created_at, r.actor, r.path, r.resource_id, r.arn
+        r.type, r.opened_no, r.created_at, r.actor, r.path, r.resource_id, r.arn, r.author
     from (
         select
             c.state_id, c.address, c.module, c.type, c.opened_no, v.created_at, v.actor, c.path,
-            c.resource_id, c.arn
+            c.resource_id, c.arn, kl_internal.author_name(v.imported, v.identity, v.actor) as author
         from kl_internal.current_resources as c
         left join kl_internal.state_versions as v
             on v.state_id = c.state_id and v.version_no = c.opened_no
@@ -139,7 +146,7 @@ as $$
         union all
         select
             r.state_id, r.address, r.module, r.type, r.create_version_no, r.created_at,
-            r.create_actor, r.path, r.resource_id, r.arn
+            r.create_actor, r.path, r.resource_id, r.arn, r.create_author
         from kl_internal.secured_resources as r
         where p_state_id is null and r.deposed_key is null
     ) as r;

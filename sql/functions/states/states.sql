@@ -5,7 +5,8 @@ select
     listed.state_id, listed.state_name, listed.state, listed.workspace_id, listed.env_public_id,
     listed.version_id, listed.version_no, listed.serial, listed.lineage, listed.terraform_version,
     listed.object_count, listed.output_count, listed.encrypted, listed.source, listed.actor,
-    listed.created_at, listed.updated_at, listed.id, listed.opaque, listed.short_name
+    listed.created_at, listed.updated_at, listed.id, listed.opaque, listed.short_name,
+    listed.author
 from (
     select listed.*, generate_subscripts('{1}'::integer[], 1)
     from kl_internal.secured_states as listed
@@ -24,7 +25,8 @@ select
     v.actor, least(s.created_at, oldest.created_at) as created_at,
     v.created_at as updated_at, s.id, v.encrypted as opaque,
     case when e.is_default then '' else w.public_id || '/' || e.public_id || '/' end || s.name
-        as short_name
+        as short_name,
+    kl_internal.author_name(v.imported, v.identity, v.actor) as author
 from kl_internal.visible_states as s
 -- These joins always match. As outer joins, they leave the row estimate unchanged, and the planner
 -- removes those that a query does not use.
@@ -61,6 +63,7 @@ comment on column kl.states.terraform_version is
 comment on column kl.states.output_count is 'The number of outputs.';
 comment on column kl.states.source is 'How the current version was written; see kl.state_versions.';
 comment on column kl.states.actor is 'Who wrote the current version.';
+comment on column kl.states.author is 'The author of the current version, as in kl.activity.';
 comment on column kl.states.created_at is
 'When the state was created. For an imported state, the date of its oldest version.';
 comment on column kl.states.updated_at is 'When the current version was written.';

@@ -1,0 +1,208 @@
+-- Who set a value is the last change whose diff shows that value. To find it for all values at
+-- once, the object's revisions are replayed from its creation, and each comparison updates a tree
+-- of "stamps" with the shape of the attributes:
+--
+--   {"at": 7, "below": {"id": {"at": 1}, "rule": {"at": 7, "below": {"0": {"at": 7}, ...}}}}
+--
+-- "at" is the version that last changed anything in the value, or null if that is unknown. Without
+-- "below", it holds for everything inside. A stamp moves with its element (matched_elements.sql).
+-- The unmasked values are compared, but only the masked ones are listed.
+create or replace function kl.value_authors(
+    p_state   text,
+    p_address text,
+    p_version text default 'current'
+)
+returns table (
+    address           text,
+    deposed_key       text,
+    attribute         text,
+    value             jsonb,
+    version_no        bigint,
+    created_at        timestamptz,
+    source            text,
+    run_id            text,
+    author            text,
+    bypassed_policies text[]
+)
+language plpgsql stable security definer
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
+    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
+    v_paths kl_internal.paths := kl_internal.paths(
+        kl_internal.range_below(kl_internal.find_path(v_state, p_address))
+    );
+begin
+    return query
+    select
+        object.address, object.deposed, leaf.path, leaf.value, version.version_no,
+        version.created_at, version.source, version.run_id,
+        kl_internal.author_name(version.imported, version.identity, version.actor),
+        kl_internal.bypassed_policies(v_state.id, version.version_no)
+    from kl_internal.objects_at(v_state.id, v_no, v_paths) as object
+    cross join lateral kl_internal.stamped_values(
+        case when starts_with(object.address, 'output.') then 'value' else '' end,
+        kl_internal.attributes_of(v_state.id, object.id),
+        kl_internal.stamps_of(v_state.id, object.id)
+    ) with ordinality as leaf (path, value, version_no, no)
+    left join lateral kl_internal.version_of(v_state.id, leaf.version_no) as version on true
+    where v_no is not null
+    order by kl_internal.natural_path(object.path) collate "C", leaf.no;
+end;
+$$;
+
+comment on function kl.value_authors(text, text, text) is
+'Show who set each value of a resource: one row for each value, with secrets masked.
+
+p_address: an instance, or a resource, module or output. p_version: as for kl.resources_at.
+attribute: the path of the value, as in kl.diff_versions, such as ingress[0].from_port. The other
+columns describe the version that last set it. author, bypassed_policies: as in kl.activity. A value
+keeps its author when the object moves within its state, or its element moves within a list. An
+object that was replaced, or removed and added again, has all values from that change. If source is
+refresh, the author has only found a change that was made outside Terraform. The columns are null if
+the value was set in a pruned or encrypted version, in another state, or before the first version.
+Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
+Tags: analysts, report.';
+
+-- The stamps of the revision p_id.
+create or replace function kl_internal.stamps_of(p_state_id uuid, p_id bigint)
+returns jsonb
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_schema   constant jsonb := (
+        select kl_internal.type_block(
+            p_state_id, block.type, coalesce(object.provider, block.provider)
+        )
+        from kl_internal.object_of(p_state_id, p_id) as object
+        cross join lateral kl_internal.block_of(p_state_id, object.block) as block
+    );
+    v_revision record;
+    v_stamps   jsonb;
+    v_previous jsonb;
+    v_values   jsonb;
+begin
+    for v_revision in
+        select
+            revision.id, revision.relation, revision.opened_no,
+            version.follows_unknown or coalesce(base.pruned, false) as follows_gap,
+            version.run_id = lead(version.run_id) over (order by revision.distance desc)
+                as is_intermediate
+        from kl_internal.earlier_revisions(p_state_id, p_id) as revision
+        cross join lateral kl_internal.version_of(p_state_id, revision.opened_no) as version
+        left join lateral kl_internal.version_of(p_state_id, revision.opened_no - 1) as base
+            on revision.relation is null and revision.opened_no > 1
+        order by revision.distance desc
+    loop
+        v_values := kl_internal.unmasked_values(p_state_id, v_revision.id);
+        if v_stamps is null or v_revision.relation = 'restored' then
+            -- Any other relation continues a revision that is pruned, or in another state.
+            v_stamps := jsonb_build_object('at', case
+                when coalesce(v_revision.relation, 'successor') in ('successor', 'restored')
+                    and not v_revision.follows_gap
+                then v_revision.opened_no
+            end);
+        elsif v_revision.is_intermediate then
+            continue;  -- a run is one change, however often it saves
+        else
+            v_stamps := kl_internal.renewed_stamps(
+                v_stamps, v_previous, v_values, v_schema,
+                case when not v_revision.follows_gap then v_revision.opened_no end
+            );
+        end if;
+        v_previous := v_values;
+    end loop;
+    return v_stamps;
+end;
+$$;
+
+-- The stamps of the value p_new, which version p_version_no has made of p_old with its p_stamps.
+create or replace function kl_internal.renewed_stamps(
+    p_stamps     jsonb,
+    p_old        jsonb,
+    p_new        jsonb,
+    p_schema     jsonb,
+    p_version_no bigint
+)
+returns jsonb
+language plpgsql immutable
+set search_path = pg_catalog, pg_temp
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_type  constant text := case
+        when jsonb_typeof(p_old) = jsonb_typeof(p_new) then jsonb_typeof(p_new)
+    end;
+    v_below jsonb;
+begin
+    if p_old = p_new then
+        return p_stamps;
+    elsif v_type = 'object' then
+        select jsonb_object_agg(field.key, kl_internal.renewed_stamps(
+            kl_internal.stamp_below(p_stamps, field.key), p_old -> field.key, field.value,
+            kl_internal.member_schema(p_schema, field.key), p_version_no
+        ))
+        into v_below
+        from jsonb_each(p_new) as field;
+    elsif v_type = 'array' then
+        select jsonb_object_agg(element.new_no, kl_internal.renewed_stamps(
+            kl_internal.stamp_below(p_stamps, element.old_no::text),
+            case
+                when element.is_equal then p_new -> element.new_no
+                else p_old -> element.old_no
+            end,
+            p_new -> element.new_no, kl_internal.member_schema(p_schema, '0'), p_version_no
+        ))
+        into v_below
+        from kl_internal.matched_elements(p_old, p_new, p_schema) as element
+        where element.new_no is not null;
+    end if;
+    return jsonb_build_object('at', p_version_no, 'below', v_below);
+end;
+$$;
+
+-- The stamps of a field or an element. Inlined.
+create or replace function kl_internal.stamp_below(p_stamps jsonb, p_key text)
+returns jsonb
+language sql stable
+as $$
+    select coalesce(p_stamps -> 'below' -> p_key, jsonb_build_object('at', p_stamps -> 'at'));
+$$;
+
+-- The scalars and empty collections inside the masked value p_value, each with its stamp.
+create or replace function kl_internal.stamped_values(p_path text, p_value jsonb, p_stamps jsonb)
+returns table (path text, value jsonb, version_no bigint)
+language sql stable
+set search_path = pg_catalog, pg_temp
+as $$
+    with recursive nodes (path, value, stamps, place) as (
+        select p_path, p_value, p_stamps, '{}'::bigint[]
+        union all
+        select
+            member.path, member.value, kl_internal.stamp_below(node.stamps, member.key),
+            node.place || member.no
+        from nodes as node
+        cross join lateral (
+            select
+                kl_internal.field_path(node.path, field.key), field.value, field.key,
+                row_number() over (order by field.key collate "C")
+            from jsonb_each(case jsonb_typeof(node.value) when 'object' then node.value end)
+                as field
+            union all
+            select
+                format('%s[%s]', node.path, element.no - 1), element.value, (element.no - 1)::text,
+                element.no
+            from jsonb_array_elements(
+                case jsonb_typeof(node.value) when 'array' then node.value end
+            ) with ordinality as element (value, no)
+        ) as member (path, value, key, no)
+    )
+    select node.path, node.value, (node.stamps ->> 'at')::bigint
+    from nodes as node
+    where jsonb_typeof(node.value) not in ('object', 'array') or node.value in ('{}', '[]')
+    order by node.place;
+$$;
