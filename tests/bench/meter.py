@@ -31,6 +31,11 @@ _STATISTICS: Final = """
         sum(pg_stat_get_tuples_returned(oid))::bigint
     from pg_class where relnamespace = 'kl_internal'::regnamespace
 """
+_REPEATABLE_IDS: Final = """
+    create sequence public.state_no;
+    grant usage on sequence public.state_no to kl_owner;
+    alter table kl_internal.states alter id set default md5(nextval('public.state_no')::text)::uuid
+"""
 
 
 @dataclass(frozen=True)
@@ -93,6 +98,16 @@ def running_meter(database: Database, results: Results, directory: Path) -> Iter
         patch.object(forking, "is_enabled", new=True),  # no count depends on how kl starts
     ):
         yield Meter(server, cloud, folder, results, request_log, run_log)
+
+
+def use_repeatable_ids(database: Database) -> None:
+    """Give new states the same IDs in every run.
+
+    The planner prefers an index on the state's ID if the order of the IDs resembles the order of
+    the rows. With few states, that happens by chance.
+    """
+    with database.connect("postgres") as conn:
+        conn.execute(_REPEATABLE_IDS)
 
 
 def _remove_deadline_of_cache_fill(database: Database) -> None:

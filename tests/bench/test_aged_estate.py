@@ -27,7 +27,7 @@ _YOUNG = Estate(states=50, days=32, days_per_apply=2)
 # The usual allowance would hide one row for each apply, or for each state.
 _SPARE_ROWS = 100
 
-# The exceptions, which docs/reference/performance.md lists. Only their record limits them.
+# The exceptions. Only their record limits them.
 _GROWS_WITH_AGE = {
     # It shows 45 days, which is more than the young estate has.
     "/ui",

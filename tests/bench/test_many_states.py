@@ -5,6 +5,7 @@ import json
 import pytest
 
 from pyengine.install import tree
+from tests.bench.meter import use_repeatable_ids
 from tests.bench.results import CONSTANT, LINEAR
 from tests.support import many_states, policy_estate
 from tests.support.forking import KL
@@ -25,23 +26,12 @@ _PAGES = {
     "all outputs": ("/ui/outputs", LINEAR),
 }
 
-_REPEATABLE_IDS = """
-    create sequence public.state_no;
-    grant usage on sequence public.state_no to kl_owner;
-    alter table kl_internal.states alter id set default md5(nextval('public.state_no')::text)::uuid
-"""
-
 
 @pytest.fixture
 def database(quiet_cluster):
-    """An empty database whose states get the same IDs in every run.
-
-    The planner prefers an index on the state's ID if the order of the IDs resembles the order of
-    the rows. With only ten states, that happens by chance, so this benchmark fixes both orders.
-    """
+    """An empty database whose states get the same IDs in every run."""
     with quiet_cluster.clone() as empty:
-        with empty.connect("postgres") as conn:
-            conn.execute(_REPEATABLE_IDS)
+        use_repeatable_ids(empty)
         yield empty
 
 

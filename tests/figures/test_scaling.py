@@ -1,7 +1,4 @@
-"""How much processor time a request costs the server and each database.
-
-It writes a table of docs/reference/performance.md.
-"""
+"""How much processor time a request costs the server and each database."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

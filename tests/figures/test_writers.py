@@ -1,4 +1,4 @@
-"""Many writers, and many versions. It writes tables of docs/reference/performance.md."""
+"""Many writers, and many versions."""
 
 import statistics
 import time
