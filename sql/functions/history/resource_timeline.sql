@@ -32,6 +32,8 @@ returns table (
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
 as $$
 declare
     v_state     kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
