@@ -24,10 +24,19 @@ _VIEWS = (
     "select version_id, follows_unknown_history from kl.state_versions",
     "select cause, detail from kl.incomplete_states",
 )
-_BY_REFERENCE = (
-    "select kl.version_no(%(name)s, %(version)s)",
-    "select change, address from kl.diff_versions(%(name)s, 'previous', %(version)s)",
-)
+# That release listed and counted a move as a removal and an addition. opened and closed still do.
+_DIFF = """
+    select side.change, side.address
+    from kl.diff_versions(%(name)s, 'previous', %(version)s) as diff
+    cross join lateral (
+        select replace(diff.change, 'moved', 'added'), diff.address
+        union all
+        select 'removed', to_jsonb(diff) ->> 'previous_address' where diff.change = 'moved'
+    ) as side (change, address)
+    order by side.address, side.change
+"""
+_CHANGE = "to_jsonb(change) - '{added, changed, removed, author, bypassed_policies}'::text[]"
+_BY_REFERENCE = ("select kl.version_no(%(name)s, %(version)s)", _DIFF)
 
 
 def _write_histories(server):
@@ -55,7 +64,7 @@ def _answers(server):
         history = RefreshedHistory(server, name)
         answers |= {(name, view): history.own_rows(view) for view in _VIEWS}
         for arguments in ("", ", 4", ", 9, true"):
-            query = f"select * from kl.state_history(%(name)s{arguments})"
+            query = f"select {_CHANGE} from kl.state_history(%(name)s{arguments}) as change"
             answers[name, query] = history.answer(query)
         for keep in ("0", "1 day"):
             query = f"select versions, first_kept_no from kl.prune_state(%(name)s, '{keep}')"
