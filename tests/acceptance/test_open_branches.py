@@ -61,11 +61,13 @@ R "user" { for_each = toset(concat(yamldecode(file("a.yml")), yamldecode(file("b
 R "other" {}
 """
 DOMAIN = """
-R "site" { input = { domain = "old.test", port = 5432, owner = "web-team" } }
+R "site" { input = { domain = "old.test", port = 5432, ping = 5432, size = 2, owner = "web-team" } }
 """
 URL = '"${upper(T.site.output.domain)}:${T.site.output.port}"'
 MONITOR = ("monitor.tf", "", f'R "monitor" {{ input = {URL} }}')
+IN_REGION = ("monitor.tf", "", 'R "monitor" { input = [T.site.id, "us-east-2"] }')
 NEW_BUCKET = ("cfg.yml", "", "  c: small")
+RESIZE = ("main.tf", "size = 2", "size = 3")
 PRIVATE = ("cfg.yml", "public", "private")
 SAVE = "plan -changed -skip-reverts -out=plan.log"
 STOP = "rely on different versions of"
@@ -159,7 +161,8 @@ def test_a_new_call_waits_for_the_blocks_of_its_module(folder, backend, edit):
 
 
 @pytest.mark.parametrize(
-    "edit", [("5432", "6543"), pytest.param(("old.", "new."), marks=pytest.mark.costly)]
+    "edit",
+    [("port = 5432", "port = 6543"), pytest.param(("old.", "new."), marks=pytest.mark.costly)],
 )
 def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend, edit):
     team, ann, bob = open_both(folder, backend, MONITOR, ("main.tf", *edit), DOMAIN)
@@ -220,8 +223,15 @@ def test_an_earlier_run_of_the_other_branch_counts(folder, backend):
         pytest.param(BUCKETS, ("cfg.yml", "9", "8"), NEW_BUCKET, marks=pytest.mark.costly),
         (EMPTY, ("a.yml", "[]", "[ann]"), ("b.yml", "[]", "[bob]")),
         pytest.param(DOMAIN, MONITOR, ("main.tf", "web-team", "ops"), marks=pytest.mark.costly),
+        pytest.param(DOMAIN, IN_REGION, RESIZE, marks=pytest.mark.costly),
     ],
-    ids=["two arguments of a call", "another row", "first keys", "a value that a new object lacks"],
+    ids=[
+        "two arguments of a call",
+        "another row",
+        "first keys",
+        "a value that a new object lacks",
+        "a digit of a region",
+    ],
 )
 def test_other_edits_go_side_by_side(folder, backend, text, anns, bobs):
     team, ann, bob = open_both(folder, backend, anns, bobs, text)

@@ -123,7 +123,7 @@ def test_a_dependent_of_another_updated_block_is_no_child(backend):
 
 
 @pytest.mark.parametrize("is_new", [True, False])
-def test_a_new_dependent_of_an_object_without_a_key_needs_no_identifier(backend, is_new):
+def test_a_written_dependent_of_an_object_without_a_key_needs_no_identifier(backend, is_new):
     def app(url):
         return resource("app", instance({"url": url}, dependencies=["t.db"]), type="t")
 
@@ -131,7 +131,7 @@ def test_a_new_dependent_of_an_object_without_a_key_needs_no_identifier(backend,
     backend.post(state(2, database, *([] if is_new else [app("old")]))).raise_for_status()
     plan = create_plan(backend, "db", "t.db")
     backend.post(state(3, database, app("new"))).raise_for_status()
-    assert apply_is_stale(plan) == is_new
+    assert apply_is_stale(plan)
 
 
 def test_an_object_that_does_not_depend_on_the_block_is_no_child(backend):
