@@ -5,6 +5,7 @@ from typing import Any, Final
 
 from pyengine.errors import KilolockError
 from server.web.hidden_values import label_hidden
+from server.web.locks import watch
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import natural_key, split_address
@@ -43,6 +44,11 @@ _INSTANCES: Final = """
     from kl.resources as resource
     where resource.state_id = %(state_id)s and resource.config_address = %(address)s
 """
+_PRUNED: Final = """
+    select version.version_no
+    from kl.state_versions as version
+    where version.state_id = %(state_id)s and version.pruned
+"""
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, array[%(address)s]) as h where h.writes
 """
@@ -68,6 +74,7 @@ _LISTED: Final = 7
 async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     """Show a resource, or list the instances below an address."""
     state = await reader.state(arguments.get("state"))
+    watched = await watch(reader, state)
     given = {"state": state.name, "address": arguments.get("address", "")}
     try:
         async with reader.attempt():
@@ -114,6 +121,8 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         }
     return "resource.html", given | related | {
         "state": state,
+        "digest": watched["digest"],
+        "pruned": {row.version_no for row in await reader.rows(_PRUNED, state_id=state.state_id)},
         "last": last,
         "exists": exists,
         "past": past,

@@ -243,6 +243,8 @@ def test_no_page_links_to_a_pruned_version(server, sign_in):
         "state?name=pruned",
         "history?name=pruned",
         "activity?prefix=pruned",
+        "resource?state=pruned&address=terraform_data.kept",
+        "resource?state=pruned&address=terraform_data.c",
         "changes?name=pruned&to=v3",
     ):
         visitor.open(f"/ui/{path}")
@@ -293,6 +295,29 @@ def test_the_list_follows_an_apply_and_keeps_a_typed_filter(server, sign_in):
     server.call("finish_scoped_apply", status="failed", error="quota", **begin_run(backend, "job"))
     page.clock.run_for(POLL_MILLISECONDS)
     expect(page.locator("tbody")).to_contain_text("apply failed")
+
+
+def test_the_lock_notice_of_a_resource_follows_an_apply(server, sign_in):
+    backend, lock = server.backend(), lock_info("apply", Who="bob")
+    apply(backend, "ann", "a")
+    page = watching(sign_in(), f"/ui/resource?state={backend.name}&address=terraform_data.a")
+    notice = page.get_by_text("has locked this resource")
+    backend.lock(lock).raise_for_status()
+    page.clock.run_for(POLL_MILLISECONDS)
+    expect(notice).to_contain_text("bob")
+
+    page.route("**/ui/held?*", lambda route: route.abort(), times=1)
+    page.clock.run_for(POLL_MILLISECONDS)
+    expect(page.get_by_role("alert")).to_contain_text("The locks are unknown")
+    expect(notice).to_be_hidden()
+
+    changed = resource("a", instance({"id": "a", "size": "large"}))
+    backend.post(state(2, changed), lock["ID"]).raise_for_status()
+    backend.unlock(lock).raise_for_status()
+    page.clock.run_for(POLL_MILLISECONDS)
+    expect(page.locator(".attrs")).to_contain_text("large")
+    expect(notice).to_have_count(0)
+    expect(page.locator("#locks")).to_be_hidden()
 
 
 @pytest.mark.parametrize("search", ["q=ann's", "q=former", "q=10.9.8.7&state=searched"])
