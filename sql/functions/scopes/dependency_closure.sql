@@ -47,6 +47,9 @@ create or replace function kl_internal.follow_edges(
 returns table (address text, instances text[], needed_by text)
 language plpgsql stable
 set search_path = pg_catalog, pg_temp
+-- The planner expects a million rows from the recursion. It would fill all the memory that it may
+-- use with an empty hash table, which takes far longer than the query.
+set work_mem = '1MB'
 as $$
 declare
     -- Each recursive step looks up edges in these jsonb maps. Unlike a join, that stays fast

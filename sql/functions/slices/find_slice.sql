@@ -176,27 +176,24 @@ begin
         from unnest(p_config_paths) as p (path)
         cross join lateral (
             select p.path
-            union
-            select i.path
+            union all
+            select kl_internal.address_path(stored.address)
             from (
-                select b.module, b.mode, b.type, b.name, b.config_path
-                from kl_internal.blocks as b
-                where b.state_id = p_state_id and b.config_path >= p.path
-                    and b.config_path < p.path || E'\x03'
-                offset 0  -- forces an index scan for each path, whatever the row estimates
-            ) as b
-            cross join lateral (
                 -- Cut the block's address to the depth of the path. For module.a.module.m, the
                 -- block module.a["k"].module.m.x.y gives module.a["k"].module.m.
-                select kl_internal.address_path(case
+                select case
                     when b.config_path = p.path
                         then kl_internal.block_address(b.module, b.mode, b.type, b.name)
                     else kl_internal.first_modules(
                         b.module, regexp_count(p.path, E'(^|\x02)module\x02')
                     )
-                end)
-            ) as i (path)
-            where strpos(b.module, '[') > 0
+                end
+                from kl_internal.blocks as b
+                where b.state_id = p_state_id and b.config_path >= p.path
+                    and b.config_path < p.path || E'\x03' and strpos(b.module, '[') > 0
+                offset 0  -- forces an index scan for each path, and lets address_path be inlined
+            ) as stored (address)
+            offset 0  -- otherwise range_below is not inlined
         ) as i
     ), '{}');
 end;
