@@ -43,6 +43,37 @@ READERS = {
     "resource": 'R "all" { input = [for user in T.user : user.input] }',
     "order": 'R "last" {\ninput = local.users.edited\ndepends_on = [T.user]\n}',
 }
+# The output fails in an instance without objects, and each check rejects one size.
+SITES = """
+locals { sites = yamldecode(file("sites.yml")) }
+module "site" {
+  source   = "./site"
+  for_each = %s
+  size     = each.value
+}
+%s
+-- site/main.tf --
+variable "size" {
+  validation {
+    condition     = var.size != 13
+    error_message = "Unlucky."
+  }
+}
+R "base" { count = 1 }
+R "server" { input = [T.base[0].id, var.size] }
+output "id" { value = T.base[0].id }
+-- sites.yml --
+edited: {{1=>2}}
+{{removed=>added}}: 1
+"""
+SITES += "".join(f"s{number}: 1\n" for number in range(8))
+# The ways in which the final plan needs all instances of the module.
+SITE_READERS = {
+    "output": 'output "ids" { value = [for site in module.site : site.id] }',
+    "order": 'R "last" {\ninput = local.sites.edited\ndepends_on = [module.site]\n}',
+    "import": '{{=>import {\nto = module.site["s5"].T.server\nid = "x"\n} }}',
+    "override": '-- override.tf --\nmodule "site" { for_each = local.sites }',
+}
 SAVE = "plan -changed -explain -no-color -out=plan"
 SIBLING = 'terraform_data.user["u5"]'
 REPLACE = ("apply", "-auto-approve", f"-replace={SIBLING}", f"-target={SIBLING}")
@@ -61,9 +92,24 @@ def _seen_keys(terraform, name):
     return {each["index"] for each in state["root_module"]["resources"] if each["name"] == name}
 
 
+def _seen_sites(terraform):
+    state = json.loads(terraform("show", "-json", "plan"))["prior_state"]["values"]
+    return {each["address"].split('"')[1] for each in state["root_module"]["child_modules"]}
+
+
+def _stored_site(terraform, key):
+    blocks = json.loads(terraform("state", "pull"))["resources"]
+    return [block for block in blocks if block.get("module") == f'module.site["{key}"]']
+
+
 def _stored(terraform):
     [block] = json.loads(terraform("state", "pull"))["resources"]
     return {each["index_key"]: each["attributes"] for each in block["instances"]}
+
+
+def _rejected(terraform):
+    done = run(terraform, SAVE, 1, LOW_LIMITS)
+    return done.out + done.err
 
 
 def _assert_applied(terraform):
@@ -81,6 +127,42 @@ def test_an_apply_keeps_the_siblings_that_it_has_not_seen(terraform):
     after = _stored(terraform)
     assert all(after[key] == before[key] for key in before.keys() - {"edited", "removed"})
     _assert_applied(terraform)
+
+
+@pytest.mark.opentofu
+def test_an_apply_keeps_the_module_instances_that_it_has_not_seen(terraform):
+    _edit(terraform, SITES % ("local.sites", ""))
+    before = _stored_site(terraform, "s5")
+    assert count_skipped(compare(terraform, SAVE)) == 8
+    assert _seen_sites(terraform) == {"edited", "removed", "s0"}
+
+    run(terraform, "apply plan")
+    assert len(before) == 2
+    assert _stored_site(terraform, "s5") == before
+    _assert_applied(terraform)
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize("reader", SITE_READERS)
+def test_a_module_that_must_stay_whole_keeps_its_instances(terraform, reader):
+    _edit(terraform, SITES % ("local.sites", SITE_READERS[reader]))
+    assert "failed" not in compare(terraform, SAVE)
+    assert len(_seen_sites(terraform)) == 10
+    run(terraform, "apply plan")
+    _assert_applied(terraform)
+
+
+@pytest.mark.costly
+def test_a_module_instance_without_a_change_can_reject_an_edit(terraform):
+    _edit(terraform, (SITES % ("local.sites", "")).replace("s5: 1", "s5: {{1=>13}}"))
+    assert "Unlucky" in _rejected(terraform)
+
+
+@pytest.mark.costly
+def test_a_list_stays_invalid_without_its_idle_keys(terraform):
+    as_map = "zipmap(range(10), values(local.sites))"
+    _edit(terraform, SITES % ("{{" + as_map + "=>values(local.sites)}}", ""))
+    assert "Invalid for_each argument" in _rejected(terraform)
 
 
 @pytest.mark.costly

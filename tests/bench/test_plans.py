@@ -5,7 +5,7 @@ from itertools import product
 
 import pytest
 
-from tests.bench.results import CONSTANT, LOADED_OBJECTS, PLANNED_INSTANCES
+from tests.bench.results import CONSTANT, LINEAR, LOADED_OBJECTS, PLANNED_INSTANCES
 from tests.support import big_state, loops, rest_root
 from tests.support.measuring import settle
 from tests.support.monorepo import Monorepo
@@ -165,7 +165,8 @@ def test_one_edited_entry(meter, results):
         planned = loops.planned_instances(printed)
         results.add(f"{shape}, kl apply -changed", PLANNED_INSTANCES, size, planned, 1)
         loaded = loops.loaded_objects(printed)
-        results.add(f"{shape}, kl apply -changed", LOADED_OBJECTS, size, loaded)
+        growth = CONSTANT if shape == "one module" else LINEAR  # nine blocks read the tenth
+        results.add(f"{shape}, kl apply -changed", LOADED_OBJECTS, size, loaded, growth)
 
 
 def test_one_edited_file_of_a_fileset(meter):

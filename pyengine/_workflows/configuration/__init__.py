@@ -10,8 +10,8 @@ call. A node is an item's address.
   names the nodes. `provider_graph` resolves providers, and `statements` follows `moved` blocks. The
   modules come from `installed` after `init`, or from `checkout` without it.
 - Cutting: `cut` chooses the items to keep, and `scratch` writes them into a `shadow` of the file
-  system. `side_effects` knows the blocks whose plan does more than read, and `anchor` keeps
-  -target from dropping values.
+  system. `side_effects` knows the blocks whose plan does more than read, `anchor` keeps
+  -target from dropping values, and `loop_edits` saves Terraform work in large loops.
 - Blocks: `bodies` gives every feature the members of a block as `terms`, through `arguments`. Only
   the graph and the cut, which must be fast, and `loops` and `rows`, which need byte ranges, use
   the parsed files directly.

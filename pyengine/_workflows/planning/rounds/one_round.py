@@ -22,12 +22,14 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node
+from pyengine._workflows.configuration.addresses import Node, show
 from pyengine._workflows.configuration.anchor import ANCHOR, add_anchor
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.configuration.graph import Configuration
 from pyengine._workflows.configuration.items import FallbackError
+from pyengine._workflows.configuration.loop_edits import drop_module_instances, evaluate_loops_once
 from pyengine._workflows.configuration.scratch import CUT_PROVIDER, Scratch
+from pyengine._workflows.configuration.units import unit_instance
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import Run
 from pyengine._workflows.planning.round_options import ORDINARY, RoundOptions
@@ -171,13 +173,18 @@ def plan_cut(
     if options.evaluates_all:
         flags.append(f"-target={ANCHOR}")
     with scratch_workplace(root, cut, pinned, flags, options) as (workplace, scratch):
+        drop_module_instances(root.configuration, scratch, options.idle)
+        if options.is_probe and not options.takes_lock:  # otherwise its errors reach the user
+            several = (node for node in cut.keep if show(node) in root.state.block_sizes)
+            evaluate_loops_once(root.configuration, scratch, several)
         if options.evaluates_all:
             add_anchor(root.configuration, cut, scratch)
         scratch_checks.before_plan(root.configuration, cut, scratch, flags)
         scratch.shadow.seal()  # so that kl's own files are never moved to the real directory
         _plan_until_files_agree(workplace, scratch, progress)
         last = workplace.read()
-        if not last.plan.instances.isdisjoint(options.idle):
+        planned = map(unit_instance, [*options.targets, *last.plan.instances])
+        if options.idle and not set(options.idle).isdisjoint(planned):
             raise FallbackError("Terraform plans an instance that kl left out")
         if options.targets:
             last = _as_untargeted(last)
