@@ -1,4 +1,4 @@
-"""Run the examples of the rules for migrations, states and refreshes.
+"""Run the examples of the pages on sources, switching, guards and findings.
 
 Each test creates the states and files that its page describes. What the page says has happened
 elsewhere, such as a change in the cloud, happens when that section begins.
@@ -15,7 +15,7 @@ from tests.provider_stub.install import install_program
 from tests.support import sample
 from tests.support.buckets import Bucket, aws_variables, use_cloud
 from tests.support.cloud import running_cloud
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.documents import instance, resource, state
 from tests.support.findings import ANYWHERE
 from tests.support.reader import reading
 from tests.support.service import running_server
@@ -117,28 +117,14 @@ def _read_from_s3(name, key):
 
 
 @pytest.mark.costly
-def test_state_rules(reader, server, tmp_path):
+def test_guards(reader, server, tmp_path):
     SimulatedAws(tmp_path).install()
-    _add_related_states(server)
-
-    server.backend("prod").post(state(1, resource()))
-    lock_id = "5be1f3a2-5555-6666-7777-888888888888"
-    server.backend("prod").lock(lock_info(lock_id, "OperationTypePlan", Who="bob@laptop"))
+    logs = _aws("aws_s3_bucket.logs", {"id": "acme-logs", "arn": "arn:aws:s3:::acme-logs"})
+    for name in ("network", "legacy"):
+        server.backend(name).post(state(1, logs))
     _initialize(reader, "legacy", "legacy", 'provider "aws" {}')
 
-    reader.read("docs/operate/state-rules.md")
     reader.read("docs/plan-and-apply/guards.md")
-
-
-def _add_related_states(server):
-    """Write `network`, and the states that use its VPC and manage its bucket."""
-    vpc_id = "vpc-0a1b2c3d4e5f60718"
-    logs = _aws("aws_s3_bucket.logs", {"id": "acme-logs", "arn": "arn:aws:s3:::acme-logs"})
-    server.backend("network").post(state(1, _aws("aws_vpc.main", {"id": vpc_id}), logs))
-    server.backend("legacy").post(state(1, logs))
-    for serial, ports in enumerate(([443], [22, 443]), start=1):
-        group = {"vpc_id": vpc_id, "ingress": [{"from_port": port} for port in ports]}
-        server.backend("app").post(state(serial, _aws("aws_security_group.api", group)))
 
 
 HTTPS = {"ip_protocol": "tcp", "from_port": 443, "to_port": 443, "cidr_ipv4": ANYWHERE}
