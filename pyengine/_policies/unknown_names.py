@@ -6,10 +6,12 @@ from typing import Final
 
 from pyengine.errors import KilolockError
 
-# These match the warnings of sql/functions/notices: unknown_names, list_mistakes and unknown_words.
+# These match the warnings of sql/functions/notices: unknown_names, list_mistakes, unknown_words and
+# missed_wrappers.
 _UNKNOWN_NAME: Final = re.compile(r"no object.* has the (?:type|attribute) ")
 _WRONG_USE: Final = re.compile(
     r"the column \w+ is never |.*, so \S+ finds nothing; |\S+ is a data source, "
+    r"|.*, so .+ misses its value; "
 )
 
 

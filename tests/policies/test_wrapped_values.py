@@ -51,8 +51,17 @@ def test_the_path_of_the_warning_finds_the_violation(check):
 
 @pytest.mark.variant
 @pytest.mark.usefixtures("stored")
-def test_an_unrelated_plan_stays_silent_but_an_audit_does_not(kld, check):
-    assert WARNING in kld("policy", "add", "admins", "-", sql=MISSING)
+def test_a_policy_that_misses_a_stored_wrapper_is_refused(kld):
+    refusal = kld("policy", "add", "admins", "-", sql=MISSING)
+    assert f"the policy was not stored: {WARNING}" in refusal
+    corrected = POLICY.format(f"{RIGHT_PATH} = 'cluster-admin'")
+    assert "Added" in kld("policy", "add", "admins", "-", sql=corrected)
+
+
+@pytest.mark.variant
+def test_an_unrelated_plan_stays_silent_but_an_audit_does_not(kld, check, request):
+    kld("policy", "add", "admins", "-", sql=MISSING)
+    request.getfixturevalue("stored")
     assert WARNING in check({}).out.decode()
     unrelated = plan(change("terraform_data.b", "create", after={"input": {"a": "b"}}))
     assert b"warning" not in check({"other": unrelated}).out
