@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, output, state
+from tests.support.documents import ENCRYPTED, instance, lock_info, output, state
 from tests.support.histories import AuthoredHistory, queue, queues
 from tests.support.readers import marks
 
@@ -116,6 +116,43 @@ def test_a_move_keeps_the_history(story):
     assert diff(story, "current", "v1") == [("moved", C, A)]
     for last in (story.call("state_history")[0], story.activity()[0]):
         assert (last["added"], last["changed"], last["removed"]) == (0, 1, 0)
+
+
+@variant
+def test_a_move_keeps_the_history_before_a_replacement(story):
+    story.write("ann", [queue("a", "1")])
+    story.write("bob", [queue("a", "2")])
+    story.write("carol", [queue("b", "2")])
+    assert timeline(story, B, "action", "author") == [
+        ("added", "ann"),
+        ("replaced", "bob"),
+        ("moved", "carol"),
+    ]
+    assert story.authors(B) == {"id": "bob"}
+
+
+@variant
+def test_a_prune_invents_no_removal_and_no_restoration(story):
+    for size, who in enumerate(("ann", "alice", "bob")):
+        story.write(who, [queue("a", "1", size=size)])
+    story.call("set_tag", tag="release", version="v1")
+    story.call("prune_state", keep="0", apply=True)
+    assert timeline(story, A, "action", "author", "status") == [
+        ("added", "ann", "pruned"),
+        ("updated", "bob", "current"),
+    ]
+
+
+@variant
+def test_who_migrates_a_state_has_not_created_its_objects(story):
+    lock = lock_info("copy", "migration destination state", Who="ann")
+    story.backend.lock(lock).raise_for_status()
+    story.backend.post(state(1, queue("a", "1")), lock["ID"]).raise_for_status()
+    story.backend.unlock(lock).raise_for_status()
+    assert timeline(story, A, "action") == [("found",)]
+    page = story.server.client.get("/ui/resource", params={"state": story.name, "address": A})
+    assert "wrote it" in page.text
+    assert "created" not in page.text
 
 
 @variant

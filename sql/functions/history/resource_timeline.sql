@@ -49,9 +49,10 @@ begin
             object.id, object.address, object.deposed, object.path, object.digest, object.opened_no,
             object.closed_no, listed.later_address, opening.serial, opening.created_at,
             opening.source, opening.operation, opening.actor, opening.run_id,
+            opening.follows_unknown,
             kl_internal.author_name(opening.imported, opening.identity, opening.actor) as author,
             ending.created_at as closed_at, ending.source as closed_source,
-            ending.actor as closed_actor,
+            ending.actor as closed_actor, ending.pruned as is_end_pruned,
             kl_internal.author_name(ending.imported, ending.identity, ending.actor)
                 as closed_author,
             coalesce(opening.run_id, object.opened_no::text) as opened_by,
@@ -85,9 +86,10 @@ begin
                 when life.moved_from is not null then 'moved'
                 when life.last_closed_by = life.opened_by and life.is_new then 'replaced'
                 when life.last_closed_by = life.opened_by then 'updated'
+                when life.earlier_id is null and life.follows_unknown then 'found'
                 when life.is_new or life.earlier_id is null then 'added'
-                when life.deposed is not null then 'updated'
-                else 'restored'
+                when life.is_back then 'restored'
+                else 'updated'
             end as action,
             case
                 when life.moved_from is not null then life.earlier_id
@@ -106,6 +108,7 @@ begin
             when life.closed_no is null and v_encrypted then 'encrypted'
             when life.moved_to is not null then 'moved'
             when life.is_superseded then 'superseded'
+            when life.is_end_pruned then 'pruned'  -- a next revision may be gone
             when life.closed_no is not null then 'removed'
             when life.moved_from is not null then 'current'
             when life.last_closed_by <> life.opened_by and not life.cut_off then 'restored'
@@ -140,12 +143,13 @@ comment on function kl.resource_timeline(text, text) is
 'Show the history of a resource: one row for each change, with the changed attributes.
 
 p_address: an instance, or a resource, module or output. An apply is one change, however often
-Terraform saved during it. action: what the change did: added, updated, replaced, moved, or restored
-(the same object is back in the state). status: what became of it: current; restored (added again
-after a removal, or by a rollback); superseded (changed later); moved; removed; encrypted (the
-client encrypts the state now). changes, changed_parts: as in kl.diff_versions. changed_parts is
-{replaced} if kl apply has replaced the object with an equal one. cut_off: kl prune has removed the
-earlier history, so the object may be older. author, bypassed_policies: as in kl.activity.
+Terraform saved during it. action: what the change did: added, updated, replaced, moved, found (as
+in kl.resource_changes), or restored (the same object is back in the state). status: what became of
+it: current; restored (added again after a removal, or by a rollback); superseded (changed later);
+moved; removed; encrypted (the client encrypts the state now); pruned (it was changed or removed in
+a pruned version). changes, changed_parts: as in kl.diff_versions. changed_parts is {replaced} if kl
+apply has replaced the object with an equal one. cut_off: kl prune has removed the earlier history,
+so the object may be older. author, bypassed_policies: as in kl.activity.
 An object that has moved to p_address brings the rows of its earlier addresses, in which
 later_address says where it went. moved_from, moved_to: the other address of a move.
 moved_from_state, moved_to_state: the other state of a move between states, which keeps its own part
@@ -153,8 +157,9 @@ of the history. They are null within one state, and "" if you cannot view a stat
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.
 Tags: analysts, report.';
 
--- The revisions at or below p_path, and those that their objects had before they moved there.
--- later_address is null for the former, and the address at which the object arrived for the latter.
+-- The revisions at or below p_path, and those that their objects had before they moved there,
+-- including the objects that they have replaced. later_address is null for the former, and the
+-- address at which the object arrived for the latter.
 create or replace function kl_internal.followed_history(p_state_id uuid, p_path text)
 returns table (id bigint, later_address text)
 language sql stable
@@ -165,18 +170,29 @@ as $$
     cross join lateral (
         select object.id, null
         union all
-        select earlier.id, object.address
-        from kl_internal.link_to(p_state_id, object.id) as link
-        cross join lateral kl_internal.earlier_revisions(p_state_id, link.previous_id) as earlier
-        where link.relation = 'moved'
+        (
+            with recursive earlier (id) as (
+                select link.previous_id
+                from kl_internal.link_to(p_state_id, object.id) as link
+                where link.relation = 'moved'
+                union all
+                select link.previous_id
+                from earlier
+                cross join lateral kl_internal.link_to(p_state_id, earlier.id) as link
+            )
+            select earlier.id, object.address from earlier where earlier.id is not null
+        )
     ) as listed (id, later_address)
     order by listed.id, listed.later_address is not null, object.opened_no;
 $$;
 
 -- How the run that wrote the revision p_id came by its object, in one row. earlier_id: the object's
--- last revision before that run. is_new: the run has created the object.
+-- last revision before that run. is_new: the run has created the object. is_back: the object had
+-- left the state before that run.
 create or replace function kl_internal.arrival_of(p_state_id uuid, p_id bigint)
-returns table (earlier_id bigint, is_new boolean, moved_from text, moved_from_state text)
+returns table (
+    earlier_id bigint, is_new boolean, is_back boolean, moved_from text, moved_from_state text
+)
 language plpgsql stable rows 1
 set search_path = pg_catalog, pg_temp
 set enable_seqscan = off  -- the table grows
@@ -192,6 +208,7 @@ begin
     loop
         select link.* into v_link from kl_internal.link_to(p_state_id, earlier_id) as link;
         is_new := v_link.relation is not distinct from 'successor';
+        is_back := v_link.relation is not distinct from 'restored';
         earlier_id := case when not is_new then v_link.previous_id end;
         moved_from := coalesce(v_link.previous_address, moved_from);
         exit when not exists (
