@@ -70,7 +70,7 @@ def list_(ctx: click.Context, prefix: str | None = None, *, deleted: bool = Fals
                 item["serial"],
                 item["objects"],
                 ago(item["written_at"]),
-                item["actor"],
+                item["author"],
                 item["source"],
                 item["locked_by"],
             )
@@ -115,7 +115,7 @@ def _print_overview(found: dict[str, Any]) -> None:
         written = f"{local_time(version['created_at'])} ({ago(version['created_at'])})"
         pairs += [
             ("version", f"v{version['version_no']}, serial {version['serial']}, {content}"),
-            ("written", f"{written} by {version['actor']} ({version['source']})"),
+            ("written", f"{written} by {version['author']} ({version['source']})"),
         ]
     if source := found.get("imported_from"):
         pairs += [("source", source["origin"]), ("compared", _comparison(source))]

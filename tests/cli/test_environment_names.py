@@ -5,8 +5,9 @@ import shlex
 
 import pytest
 
-from tests.support.documents import lock_info
+from tests.support.documents import lock_info, resource, state
 from tests.support.findings import Team, aws
+from tests.support.guarded import Guarded
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.variant
@@ -43,3 +44,30 @@ def test_each_list_has_the_name_that_commands_accept(kl, twin):
     checks = twin.server.rows("select message, command from kl.health_checks()")
     (message,) = [text for text, command in checks if command == f"kl unlock {twin.name} forgotten"]
     assert twin.name in message.split()
+
+
+def test_a_past_inventory_names_the_environment_of_a_deleted_state(twin):
+    twin.delete().raise_for_status()
+    twin.server.rows(
+        "update kl_internal.state_versions set created_at = created_at - interval '3 days'"
+        " returning 1"
+    )
+    twin.server.rows("select kl_internal.drop_cache(id) from kl_internal.states")
+    [(yesterday,)] = twin.server.rows("select (now() at time zone 'UTC')::date - 1")
+    page = twin.server.client.get(f"/ui/inventory?at={yesterday}").text
+    assert f'{twin.name} <span class="q">deleted' in page
+
+
+def test_a_token_without_a_person_is_the_author(newest_cluster, kl, monkeypatch):
+    with (
+        newest_cluster.clone() as database,
+        running_server(database, KL_AUTH="database") as server,
+    ):
+        monkeypatch.setenv("KL_DATABASE_URL", database.conninfo())
+        guarded, written = Guarded(server), resource("a", type="queue")
+        token = guarded.token("state:read", "state:write", name="deployer")
+        assert guarded.request(token, "POST", "/v1/states/shop", json=state(1, written)).is_success
+        for command in ("list", "status shop", "history shop", "state show queue.a -state shop"):
+            shown = kl(*command.split()).out.decode()
+            assert "deployer" in shown, command
+            assert "token:" not in shown, command

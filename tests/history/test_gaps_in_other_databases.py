@@ -36,6 +36,13 @@ def test_gaps_after_a_move(newest_cluster):
             query = "select state_name, cause from kl.inventory_gaps(%(moment)s)"
             return [dict(server.rows(query, moment=moment)) for moment in moments]
 
+        def warning():
+            query = f"select from inventory_gaps('{moments[0]}')"
+            (text,) = server.client.post("/v1/query", json={"sql": query}).json()["warnings"]
+            return text.partition("these states: ")[2]
+
+        named = f"{far}/far-pruned (pruned), near-pruned (pruned)"
+        assert warning() == named
         pruned = {"far-pruned": "pruned", "near-pruned": "pruned"}
         expected = [pruned, pruned | {"far-hidden": "encrypted", "near-hidden": "encrypted"}, {}]
         assert gaps() == expected
@@ -43,3 +50,6 @@ def test_gaps_after_a_move(newest_cluster):
         with away.connect("postgres") as conn:
             assert conn.execute("select count(*) from kl.states").fetchall() == [(3,)]
         assert gaps() == expected
+        assert warning() == named
+        server.backend(f"{far}/far-pruned").delete().raise_for_status()
+        assert warning() == named

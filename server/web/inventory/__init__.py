@@ -86,6 +86,11 @@ _STATE_NAMES: Final = """
     from kl.states as state
     where state.state_id = any (%(ids)s::uuid[])
 """
+_DELETED_NAMES: Final = """
+    select event.state_id::text, event.short_name
+    from kl.events as event
+    where event.state_id = any (%(ids)s::uuid[]) and event.kind = 'delete'
+"""
 
 
 class Choice(NamedTuple):
@@ -133,6 +138,8 @@ async def show_inventory(reader: Reader, arguments: Arguments) -> Page | Downloa
         return await show_inventory(reader, arguments | {"skip": ""})
     warnings += await reader.find_gaps(history=selection.day is not None)
     state_ids = list({row["state_id"] for row in summary.objects})
+    state_names = dict(await reader.rows(_STATE_NAMES, ids=state_ids))
+    deleted = [state_id for state_id in state_ids if state_id not in state_names]
     names = (*COLUMNS, "tag", *(TAG + key for key in selection.tag_keys))
     charted = selection.without(*(TAG + key for key in selection.tag_keys))
     return "inventory.html", {
@@ -140,7 +147,8 @@ async def show_inventory(reader: Reader, arguments: Arguments) -> Page | Downloa
         "summary": summary,
         "warnings": warnings,
         "facets": [_facet(selection, name, summary.counts) for name in names],
-        "state_names": dict(await reader.rows(_STATE_NAMES, ids=state_ids)),
+        "state_names": state_names,
+        "deleted_names": dict(await reader.rows(_DELETED_NAMES, ids=deleted)) if deleted else {},
         "charted": charted,
         "growth": await read_growth(reader, charted),
         "sql": _sql_of(selection),

@@ -62,7 +62,8 @@ returns table (
     created_at         timestamptz,
     create_actor       text,
     attributes         jsonb,
-    path               text
+    path               text,
+    create_author      text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -77,9 +78,11 @@ begin
     return query
     select
         c.address, c.deposed, c.type, c.provider, c.document @> '{"status": "tainted"}',
-        c.opened_no, c.serial, c.created_at, c.actor, c.attributes, c.path
+        c.opened_no, c.serial, c.created_at, c.actor, c.attributes, c.path,
+        kl_internal.author_name(opening.imported, opening.identity, opening.actor)
     from kl_internal.objects_at(v_state.id, v_no, v_paths) as o
     cross join lateral kl_internal.content_of(o.state_id, o.id) as c
+    left join lateral kl_internal.version_of(o.state_id, c.opened_no) as opening on true
     where v_no is not null
     order by c.path collate "C";
 end;
@@ -89,6 +92,6 @@ comment on function kl.resource_at(text, text, text) is
 'Show one resource as it was at a version of its state, with secrets masked.
 
 Without an instance key, p_address means all instances. There is no row if the resource did not
-exist at that version. p_version: as for kl.resources_at.
+exist at that version. p_version: as for kl.resources_at. create_author: as in kl.activity.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
 Tags: analysts, report.';

@@ -35,7 +35,8 @@ as $$
 declare
     v_most_named constant integer := 10;
     v_causes     text[] := '{}';
-    v_states     text[] := '{}';
+    v_ids        uuid[] := '{}';
+    v_gap        record;
     v_names      text[];
     -- The states whose known history begins after p_at. Null if some may be in other databases.
     v_midway     uuid[];
@@ -65,20 +66,24 @@ begin
     loop
         if v_queried is null or state_name = any (v_queried) then
             v_causes := v_causes || cause;
-            v_states := v_states || format('%s (%s)', state_name, cause);
+            v_ids := v_ids || state_id;
         end if;
         return next;
     end loop;
 
-    for v_names in
-        select array_agg(gap.words order by gap.no)
-        from unnest(v_causes, v_states) with ordinality as gap (reason, words, no)
+    for v_gap in
+        select gap.reason, array_agg(gap.id order by gap.no) as ids
+        from unnest(v_causes, v_ids) with ordinality as gap (reason, id, no)
         group by gap.reason
         order by gap.reason
     loop
-        if cardinality(v_names) > v_most_named then
-            v_names := v_names[:v_most_named] || format(
-                'and %s more; see inventory_gaps(TIME)', cardinality(v_names) - v_most_named
+        v_names := array(
+            select format('%s (%s)', kl_internal.short_name_anywhere(named.id), v_gap.reason)
+            from unnest(v_gap.ids[:v_most_named]) as named (id)
+        );
+        if cardinality(v_gap.ids) > v_most_named then
+            v_names := v_names || format(
+                'and %s more; see inventory_gaps(TIME)', cardinality(v_gap.ids) - v_most_named
             );
         end if;
         raise warning using errcode = '01KL1', message = format(
@@ -95,6 +100,32 @@ comment on function kl.inventory_gaps(timestamptz) is
 cause: pruned, encrypted, or unknown history before the oldest stored version.
 Raises: KL101, KL102.
 Tags: analysts, report.';
+
+-- The name that commands accept for a state, which may be deleted or in another database.
+create or replace function kl_internal.short_name_anywhere(p_state_id uuid)
+returns text
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_name text := (
+        select kl_internal.short_name(state)
+        from kl_internal.states as state
+        where state.id = p_state_id
+    );
+begin
+    if v_name is null then
+        -- Only the views have the other databases. A dynamic statement is planned anew, so it keeps
+        -- no old value of kl.local.
+        execute 'select coalesce(
+            (select state.short_name from kl.states as state where state.state_id = $1),
+            (select min(event.short_name) from kl.events as event
+                where event.state_id = $1 and event.kind = ''delete'')
+        )' into v_name using p_state_id;
+    end if;
+    return v_name;
+end;
+$$;
 
 -- The states that existed at p_at, and whose version of that time is pruned or encrypted. Purged
 -- states, all of whose versions are pruned, are left out (delete_state.sql).

@@ -34,7 +34,7 @@ begin
                 select
                     s.version_id, s.version_no, s.serial, s.lineage, s.terraform_version,
                     s.source, s.actor, s.encrypted, s.object_count as objects,
-                    s.output_count as outputs, s.updated_at as created_at, c.operation
+                    s.output_count as outputs, s.updated_at as created_at, c.operation, s.author
                 from kl_internal.secured_states as s
                 join kl_internal.state_versions as c
                     on c.state_id = s.state_id and c.version_no = s.version_no

@@ -79,7 +79,8 @@ returns table (
     actor       text,
     written_at  timestamptz,
     encrypted   boolean,
-    locked_by   text
+    locked_by   text,
+    author      text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -93,7 +94,8 @@ begin
             select string_agg(coalesce(l.author, l.lock_id), ', ' order by l.acquired_at)
             from kl.state_locks as l
             where l.state_id = s.state_id
-        )
+        ),
+        s.author
     from kl_internal.secured_states as s
     order by s.short_name = s.state, 1;
 end;
@@ -103,6 +105,7 @@ comment on function kl.list_states() is
 'List all states that the caller may read, with their current version and lock holder.
 
 name: the name to use in commands and functions. locked_by: null if the state is not locked.
+author: as in kl.activity.
 Raises: KL101, KL102.
 Tags: analysts, report.';
 
