@@ -22,8 +22,11 @@ from tests.support.waiting import wait_for
 # The manual's tests run all other commands. Each has its exit code, and a part of its output.
 NOT_IN_THE_MANUAL = {
     "abort": ("abort 00000000-0000-4000-8000-000000000000", 1, "not found"),
+    "find": ("find vpc-0a1b2c3d", 1, "no resource matches"),
+    "graph": ("graph", 0, ".a"),
     "logout": ("logout http://127.0.0.1:1", 2, "you are not signed in"),
     "tag": ("tag set good v1", 0, "good"),
+    "verify": ("verify", 0, "no corruption"),
     "version": ("version", 0, "kl"),
 }
 _REPORT = """
