@@ -63,7 +63,7 @@ R "other" {}
 DOMAIN = """
 R "site" { input = { domain = "old.test", port = 5432, ping = 5432, size = 2, owner = "web-team" } }
 """
-URL = '"${upper(T.site.output.domain)}:${T.site.output.port}"'
+URL = '"${upper(T.site.output.domain)}:${T.site.output.port}/a:${T.site.output.size}-slim"'
 MONITOR = ("monitor.tf", "", f'R "monitor" {{ input = {URL} }}')
 IN_REGION = ("monitor.tf", "", 'R "monitor" { input = [T.site.id, "us-east-2"] }')
 NEW_BUCKET = ("cfg.yml", "", "  c: small")
@@ -162,7 +162,11 @@ def test_a_new_call_waits_for_the_blocks_of_its_module(folder, backend, edit):
 
 @pytest.mark.parametrize(
     "edit",
-    [("port = 5432", "port = 6543"), pytest.param(("old.", "new."), marks=pytest.mark.costly)],
+    [
+        ("port = 5432", "port = 6543"),
+        pytest.param(("old.", "new."), marks=pytest.mark.costly),
+        pytest.param(("size = 2", "size = 3"), marks=pytest.mark.costly),
+    ],
 )
 def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend, edit):
     team, ann, bob = open_both(folder, backend, MONITOR, ("main.tf", *edit), DOMAIN)
