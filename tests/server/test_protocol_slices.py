@@ -117,6 +117,16 @@ def test_only_a_repair_writes_without_a_slice(backend):
 
 
 @pytest.mark.variant
+def test_a_run_names_its_slice_before_it_deletes_an_output(backend, sliced):
+    sliced.apply("app", outputs={"of_app": OUTPUT})
+    run = begin(backend, f"read {OWN}")
+    commit = {"base_serial": serial_of(backend), "delta": delta(output_delete_set=["of_app"])}
+    assert "append ?slice=rest" in run.ask("state/commit", 409, **commit)["message"]
+    run.ask("state/commit", **commit, **url_of(backend, "app"))
+    assert sliced.read("app")["outputs"] == {}
+
+
+@pytest.mark.variant
 @pytest.mark.parametrize(("address", "status"), [(NEW, 200), (UNOWNED, 409), ("*", 409)])
 def test_a_slice_that_is_named_late_must_have_the_reservations(backend, address, status):
     for name in ("net", "app"):
