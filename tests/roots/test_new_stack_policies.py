@@ -238,6 +238,12 @@ def test_the_advice_of_a_stop_leads_to_the_apply(repository, service):
             repository.root("a", text)
             repository.kl_in("a", "apply -auto-approve")
 
+        repository.root("a", supplier.replace("private", "internal") + reader)
+        assert "or with -target" in repository.kl_in("a", "apply -auto-approve", 1).err
+        repository.kl_in("a", "apply -auto-approve -target terraform_data.access")
+        repository.kl_in("a", "apply -auto-approve")
+        assert "No changes." in repository.plain("a", "plan")
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize(("planned", "code"), [("T.key.id", 0), ("T.key.output", 1)])

@@ -115,7 +115,8 @@ class Origins:
                 f"{cause}, which the plan replaces. First add the replacement as a new block, and"
                 " apply that in a change of its own"
             )
-        return f"{cause}. First apply that in a change of its own"
+        # No edit updates a supplier alone if the reader already exists.
+        return f"{cause}. First apply that in a change of its own, or with -target"
 
     def _unknown_among(self, reads: Reads) -> Iterator[tuple[Node, str]]:
         """Yield each block and unknown attribute that some reads may take."""
