@@ -211,7 +211,7 @@ def test_a_plain_terraform_and_a_run_see_each_other(example: Backend) -> None:
 @pytest.mark.variant
 def test_terraform_can_lock_a_slice_beside_a_run(example: Backend) -> None:
     example.server.call("create_slice", state=example.name, slice="key", writes=[KEY])
-    begin(example).acquire(FIREWALL, state=None, state_url=example.slice("rest").address)
+    begin(example, FIREWALL)
     assert example.slice("key").lock(lock_info("beside")).status_code == 200
     assert example.slice("rest").lock(lock_info("overlapping")).status_code == 423
 

@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from tests.support.engine import Run, ask, begin, block, delta
+from tests.support.engine import ask, begin, block, delta
 from tests.support.sliced_state import SlicedState
 
 OWN, NEW = "module.net.terraform_data.base", "module.net.terraform_data.new"
@@ -76,7 +76,7 @@ def test_every_route_needs_a_permanent_slice(backend, is_temporary):
     if is_temporary:
         scope = {"slice": "other", "writes": [OWN], "permanent": False}
         backend.server.call("create_slice", state=backend.name, **scope)
-    run = {"apply_id": begin_in(backend, "net", OWN).id}
+    run = {"apply_id": begin(backend, OWN).id}
     commit = run | {"base_serial": 1}
     requests = [
         ("state/resolve", {}),
@@ -107,34 +107,12 @@ def test_a_mistyped_slice_is_not_the_whole_state(backend, query):
     assert refused["details"]["pointer"] == "/state_url"
 
 
-def test_only_a_repair_writes_without_a_slice(backend):
-    run = begin(backend, f"read {OWN}")
-    assert "append ?slice=rest" in run.acquire(UNOWNED, expected=409)["message"]
-    run.acquire(UNOWNED, **url_of(backend, "rest"))
-
-    edit = ask(backend, "apply-runs/begin", info={"command": "state edit"})
-    Run(backend, edit["id"]).acquire(FOREIGN)
-
-
-@pytest.mark.variant
-def test_a_run_names_its_slice_before_it_deletes_an_output(backend, sliced):
-    sliced.apply("app", outputs={"of_app": OUTPUT})
-    run = begin(backend, f"read {OWN}")
-    commit = {"base_serial": serial_of(backend), "delta": delta(output_delete_set=["of_app"])}
-    assert "append ?slice=rest" in run.ask("state/commit", 409, **commit)["message"]
-    run.ask("state/commit", **commit, **url_of(backend, "app"))
-    assert sliced.read("app")["outputs"] == {}
-
-
 @pytest.mark.variant
 @pytest.mark.parametrize(("address", "status"), [(NEW, 200), (UNOWNED, 409), ("*", 409)])
 def test_a_slice_that_is_named_late_must_have_the_reservations(backend, address, status):
-    for name in ("net", "app"):
-        backend.server.call("delete_slice", state=backend.name, slice=name)
     run = begin(backend)
     run.ask("terraform-lock/acquire")
     run.acquire(address)
-    backend.slice("net", "module.net")
     run.ask("state/commit", status, base_serial=1, delta=delta(), **url_of(backend, "net"))
 
 

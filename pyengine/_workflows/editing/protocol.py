@@ -67,11 +67,11 @@ async def commit(
     apply_id = str(uuid4())
     run = {"state": reading.state, "apply_id": apply_id}
     try:
-        # 3. Begin: record what the run is for. Only a repair may write without naming its slice.
-        await _post(client, "apply-runs/begin", **run, info={"command": "state edit"})
-        # 4. Reserve: from here on, no other client can write the instance.
+        # 3. Reserve: from here on, no other client can write the instance.
         want = reading.reservations
         await _post(client, "reservations/acquire", **run, want=want, lease_seconds=_LEASE_SECONDS)
+        # 4. Begin: record what the run is for.
+        await _post(client, "apply-runs/begin", **run, info={"command": "state edit"})
         # 5. Lock: tell the users of plain Terraform why the state is locked.
         await _post(client, "terraform-lock/acquire", **run, scope_summary=[reading.address])
         # 6. Commit: send only what changes.

@@ -27,7 +27,6 @@ declare
         kl_internal.open_run(p_apply_id, p_state, p_holder, p_slice);
     v_conflicts kl_internal.conflict[];
 begin
-    perform kl_internal.require_named_slice(v_run, v_want.writes);
     perform kl_internal.require_inside_slice(v_run, v_want.writes);
     v_conflicts := array(
         select conflict
@@ -71,8 +70,7 @@ have one writer or several readers. Returns {"ok": true, "expires_at"}, or {"err
 retry within that time. A run that already has a reservation is not queued.
 p_apply_id: the ID of a run, or a new UUID.
 p_slice: limit the run to this permanent slice, in later calls too. It can then reserve only the
-addresses of that slice for writing, and cannot change the outputs of other slices. In a state with
-named slices, a run must name one before it reserves for writing.
+addresses of that slice for writing, and cannot change the outputs of other slices.
 Locks: state row. Raises: KL001, KL004, KL101, KL102, KL201, KL205, KL206, KL306, KL308.
 Tags: public, repeatable.';
 
