@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.documents import ENCRYPTED, instance, lock_info, output, state
+from tests.support.findings import Team, aws, port
 from tests.support.histories import AuthoredHistory, queue, queues
 from tests.support.readers import marks
 
@@ -47,6 +48,41 @@ def test_a_rule_keeps_its_author_when_others_shift_it(story):
         "rule[1].protocol": "ann",
     }
     assert story.authors(A, version="v3")["rule[0].port"] == "bob"
+
+
+def versions(team, address, *attributes):
+    rows = team.call("value_authors", address=address)
+    found = {row["attribute"]: row["version_no"] for row in rows}
+    return [found[attribute] for attribute in attributes]
+
+
+@variant
+def test_an_apply_has_not_set_the_drift_that_it_stores(backend):
+    team, address = Team(backend), "x_thing.a"
+    team.blocks[address] = ["size"]
+    team.apply(aws(address, size=1, policy="closed"))
+    names = ("size", "policy")
+    team.describe(attributes=[{"name": name, "optional": True, "computed": True} for name in names])
+    team.refresh()
+    team.apply(aws(address, size=2, policy="open"))
+    stored = backend.versions()
+    team.refresh()
+    assert versions(team, address, *names) == [stored, None]
+
+    team.refresh(aws(address, size=3, policy="open"))
+    team.apply(aws(address, size=4, policy="open"))
+    assert versions(team, address, *names) == [backend.versions(), None]
+
+
+@variant
+def test_an_apply_has_not_set_the_rules_that_its_block_leaves_to_others(backend):
+    team, inline, bare = Team(backend), "aws_security_group.inline", "aws_security_group.bare"
+    team.blocks = {inline: ["ingress"], bare: []}
+    team.apply(aws(inline, ingress=[]), aws(bare, ingress=[]))
+    team.apply(aws(inline, ingress=[port(22)]), aws(bare, ingress=[port(22)]))
+    team.refresh()
+    assert versions(team, inline, "id", "ingress[0].from_port") == [1, 2]
+    assert versions(team, bare, "id", "ingress[0].from_port") == [1, None]
 
 
 def change(path, **sides):

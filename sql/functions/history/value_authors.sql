@@ -62,6 +62,7 @@ keeps its author when the object moves within its state, or its element moves wi
 object that was replaced, or removed and added again, has all values from that change. If source is
 refresh, the author has only found a change that was made outside Terraform. The columns are null if
 the value was set in a pruned or encrypted version, in another state, or before the first version.
+They are null, too, if kl apply or kl refresh has shown that an apply only read the value.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
 Tags: analysts, report.';
 
@@ -85,10 +86,11 @@ declare
     v_stamps   jsonb;
     v_previous jsonb;
     v_values   jsonb;
+    v_read     jsonb;
 begin
     for v_revision in
         select
-            revision.id, revision.relation, revision.opened_no,
+            revision.id, revision.relation, revision.opened_no, version.source,
             version.follows_unknown or coalesce(base.pruned, false) as follows_gap,
             version.run_id = lead(version.run_id) over (order by revision.distance desc)
                 as is_intermediate
@@ -99,6 +101,20 @@ begin
         order by revision.distance desc
     loop
         v_values := kl_internal.unmasked_values(p_state_id, v_revision.id);
+        if v_stamps is not null and v_revision.source not in ('refresh', 'edit', 'rollback') then
+            -- Terraform saves what it has read together with its own changes.
+            select v_previous || jsonb_object_agg(name, v_values -> name)
+            into v_read
+            from kl_internal.unauthored_arguments(p_state_id, v_revision.id, v_values) as name
+            where v_previous ? name and v_values ? name
+            having count(*) > 0;
+            if found then
+                v_stamps := kl_internal.renewed_stamps(
+                    v_stamps, v_previous, v_read, v_schema, null
+                );
+                v_previous := v_read;
+            end if;
+        end if;
         if v_stamps is null or v_revision.relation = 'restored' then
             -- Any other relation continues a revision that is pruned, or in another state.
             v_stamps := jsonb_build_object('at', case
@@ -117,6 +133,47 @@ begin
         v_previous := v_values;
     end loop;
     return v_stamps;
+end;
+$$;
+
+-- The arguments that the apply which wrote the revision p_id is known to have only read: those
+-- that the block leaves to other resources (drift/shared_arguments.sql), and those whose drift it
+-- has stored (drift/announce_drift.sql, drift/stored_by_terraform.sql).
+create or replace function kl_internal.unauthored_arguments(
+    p_state_id uuid,
+    p_id       bigint,
+    p_values   jsonb
+)
+returns setof text
+language plpgsql stable rows 2
+set search_path = pg_catalog, pg_temp
+set enable_seqscan = off  -- the table grows
+set plan_cache_mode = force_generic_plan  -- plan once
+as $$
+declare
+    v_object constant kl_internal.objects := (
+        select object from kl_internal.object_of(p_state_id, p_id) as object
+    );
+    v_shared constant jsonb := kl_internal.shared_arguments_of(
+        kl_internal.type_of(p_state_id, p_id)
+    );
+begin
+    return query
+    select argument
+    from jsonb_object_keys(v_shared) as argument
+    where kl_internal.is_unset(
+        kl_internal.arguments_set_for(p_state_id, v_object.address), argument, v_shared
+    )
+    union
+    select unnest(array[finding.argument, kl_internal.effective_name(p_values, finding.argument)])
+    from kl_internal.drift as finding
+    where finding.state_id = p_state_id and finding.path = v_object.path
+        and (finding.settled_at is null or finding.settled_at is not null)  -- each has an index
+        and finding.kind in ('changed', 'tolerated', 'ignored')
+        and v_object.opened_no = case
+            when finding.left_no <= finding.found_no then finding.left_no  -- found afterwards
+            when finding.run_id is null then finding.found_no  -- found by kl apply
+        end;
 end;
 $$;
 
