@@ -167,6 +167,26 @@ def test_the_next_save_takes_a_name_that_its_owner_gave_up(backend, network):
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize("is_wanted", [True, False])
+def test_a_slice_with_the_only_copy_of_an_output_is_not_deleted(backend, network, is_wanted):
+    def delete():
+        arguments = {"state": backend.name, "slice": "network"}
+        return backend.server.client.post("/v1/call/delete_slice", json=arguments)
+
+    save(network, vpc=output("of rest"))
+    save(backend.slice("rest"))
+    assert "would lose outputs that have moved to it (vpc)" in delete().json()["message"]
+    assert values(backend) == values(network) == {"vpc": "of rest"}
+
+    if is_wanted:
+        save(backend.slice("rest"), vpc=output("of rest"))
+    else:
+        save(network)
+    delete().raise_for_status()
+    assert values(backend) == ({"vpc": "of rest"} if is_wanted else {})
+
+
+@pytest.mark.variant
 def test_rest_can_clash_and_outlive_the_owner(backend, network):
     rest = backend.slice("rest")
     save(network, own=output("of network"))
