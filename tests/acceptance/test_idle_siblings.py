@@ -143,6 +143,31 @@ def test_an_apply_keeps_the_module_instances_that_it_has_not_seen(terraform):
 
 
 @pytest.mark.costly
+def test_conditions_of_a_module_that_is_written_in_part_do_not_stay_passed(terraform, backend):
+    def results():
+        sql = "select address, status from kl.check_results where state_name = %(name)s"
+        return dict(backend.rows(sql))
+
+    condition = 'postcondition {\ncondition = self.output != 14\nerror_message = "No."\n}'
+    limited = f'R "limited" {{\ninput = {{}}\nlifecycle {{\n{condition}\n}}\n}}\n'
+    text = SITES % ("local.sites", limited.replace("{}", "1"))
+    text = text.replace('R "base"', limited.replace("{}", "var.size") + 'R "base"')
+    others = {"terraform_data.limited": "pass", "module.site.var.size": "unknown"}
+
+    _edit(terraform, text)
+    run(terraform, APPLY, fault=LOW_LIMITS)
+    assert results() == others | {"module.site.terraform_data.limited": "unknown"}
+
+    write_version(terraform, text.replace("=>2", "=>14"), 2)
+    run(terraform, APPLY, 1, LOW_LIMITS)
+    assert results() == others | {'module.site["edited"].terraform_data.limited': "fail"}
+
+    write_version(terraform, text, 2)
+    terraform.apply()
+    assert list(results().values()) == ["pass"] * 21
+
+
+@pytest.mark.costly
 @pytest.mark.parametrize("reader", SITE_READERS)
 def test_a_module_that_must_stay_whole_keeps_its_instances(terraform, reader):
     _edit(terraform, SITES % ("local.sites", SITE_READERS[reader]))

@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, lock_info, resource, state
+from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
 
 SECRET = "a secret in a message\0"
 CHECKS = [
@@ -107,6 +107,23 @@ def test_checks_are_those_of_the_current_version(backend):
     ]
     backend.post(state(3, check_results=None)).raise_for_status()
     assert checks(backend) == []
+
+
+@pytest.mark.variant
+def test_a_scoped_apply_keeps_the_failure_of_an_instance_that_it_does_not_see(backend):
+    block = resource("a", instance(index_key=0), instance(index_key=1))
+    failure = {"object_addr": "terraform_data.a[1]", "status": "fail"}
+    result = CHECKS[1] | {"objects": [CHECKS[1]["objects"][0], failure]}
+    backend.post(state(1, block, check_results=[result])).raise_for_status()
+    scope = {"writes": ["terraform_data.a"], "hidden": ["terraform_data.a[1]"]}
+    backend.server.call("create_slice", state=backend.name, slice="plan", permanent=False, **scope)
+
+    part = backend.slice("plan")
+    document = part.get().json()
+    passed = result | {"status": "pass", "objects": result["objects"][:1]}
+    document |= {"serial": document["serial"] + 1, "check_results": [passed]}
+    part.post(document).raise_for_status()
+    assert checks(backend) == [("resource", "terraform_data.a[1]", "fail", True)]
 
 
 @pytest.mark.variant

@@ -22,7 +22,9 @@ Terraform last stored it.
 kind: check, resource, output_value or var. status: pass, fail, error or unknown. failing: the
 status is fail or error; null if it is unknown. Failure messages are left out, because they can
 contain secrets. A check block that has passed becomes unknown if a scoped apply changes the state
-without evaluating it. A failure stays until the block is evaluated again.';
+without evaluating it. So do the conditions of a resource, and of a module''s variables and outputs,
+if a scoped apply writes only a part of that resource or module; if any of them fails, only the
+failures are listed. A failure stays until the block is evaluated again.';
 
 -- List the check results in a version's top-level fields (p_rest): one row for each instance of a
 -- checked block, or one for the block if it has no instances.
@@ -120,6 +122,76 @@ begin
 exception
     when untranslatable_character or invalid_text_representation then
         return p_rest;  -- PostgreSQL cannot parse JSON that contains a NUL, so keep the old results
+end;
+$$;
+
+-- Return the new results, as {"check_results": [...]}, for the conditions of the blocks that a
+-- scoped apply writes in part. A variable or an output counts as a part of its outermost module.
+-- Neither the stored results (p_old) nor the run's (p_new) have all instances of such a block. So
+-- it becomes "unknown", or lists only its failures, without their messages: those that the run
+-- reports, and the stored ones outside p_writes.
+create or replace function kl_internal.partial_check_results(
+    p_old      json,
+    p_new      json,
+    p_state_id uuid,
+    p_writes   kl_internal.paths
+)
+returns json
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    return (
+        with results as materialized (
+            select
+                result.kind, result.config_address, result.address, result.status,
+                result.status in ('fail', 'error')
+                    and (side.is_new or not p_writes @> kl_internal.address_path(result.address))
+                    as is_failing
+            from (values (p_old, false), (p_new, true)) as side (rest, is_new)
+            cross join lateral kl_internal.list_check_results(side.rest) as result
+            where result.kind <> 'check'
+        ),
+        instances as (
+            select
+                results.kind, results.config_address, results.address,
+                min(results.status) filter (where results.is_failing) as failure
+            from results
+            group by 1, 2, 3
+        ),
+        blocks as materialized (
+            select
+                case instances.kind
+                    when 'resource' then instances.config_address
+                    else kl_internal.first_modules(instances.config_address, 1)
+                end as container,
+                format(
+                    '{"object_kind":%s,"config_addr":%s,"status":"%s","objects":%s}',
+                    to_json(instances.kind), to_json(instances.config_address),
+                    coalesce(min(instances.failure), 'unknown'),
+                    coalesce('[' || string_agg(
+                        format(
+                            '{"object_addr":%s,"status":"%s"}',
+                            to_json(instances.address), instances.failure
+                        ),
+                        ',' order by instances.address collate "C"
+                    ) filter (where instances.failure is not null) || ']', 'null')
+                ) as result
+            from instances
+            group by instances.kind, instances.config_address
+        ),
+        containers as materialized (
+            select
+                kl_internal.instance_paths(p_state_id, array[blocks.container]) as paths,
+                string_agg(blocks.result, ',') as results
+            from blocks
+            where blocks.container is not null
+            group by blocks.container
+        )
+        select '{"check_results":[' || coalesce(string_agg(containers.results, ','), '') || ']}'
+        from containers
+        where p_writes && containers.paths and not p_writes @> containers.paths
+    )::json;
 end;
 $$;
 

@@ -27,6 +27,7 @@ declare
     );
     v_lock    kl_internal.reservations%rowtype;
     v_run_id  text;
+    v_stored  json;
     v_slice   kl_internal.slice_paths;
     v_changes kl_internal.document_changes;
     v_version kl_internal.state_versions%rowtype;
@@ -66,13 +67,19 @@ begin
     v_slice := kl_internal.find_slice(v_state.id, p_slice);
     v_changes := kl_internal.find_changes(v_state.id, v_slice, p_digests, p_slice, v_run_id);
     if p_slice <> '' then
-        v_head.rest := kl_internal.merge_check_results(
-            (kl_internal.current_version(v_state.id)).rest, p_rest, v_slice.writes
-        );
-        if v_changes.differ and not (kl_internal.require_slice(v_state.id, p_slice)).permanent then
-            v_head.rest := kl_internal.expire_check_results(
-                v_head.rest, v_state.id, v_run_id, v_slice.writes
+        v_stored := (kl_internal.current_version(v_state.id)).rest;
+        v_head.rest := kl_internal.merge_check_results(v_stored, p_rest, v_slice.writes);
+        if not (kl_internal.require_slice(v_state.id, p_slice)).permanent then
+            -- The last save of an apply may report a failure although it changes no object.
+            v_head.rest := kl_internal.merge_check_results(
+                v_head.rest,
+                kl_internal.partial_check_results(v_stored, p_rest, v_state.id, v_slice.writes)
             );
+            if v_changes.differ then
+                v_head.rest := kl_internal.expire_check_results(
+                    v_head.rest, v_state.id, v_run_id, v_slice.writes
+                );
+            end if;
         end if;
     end if;
 
