@@ -20,8 +20,8 @@ _QUERIES = (
     "select * from kl.last_refreshes('sliced')",
     "select * from kl.stale_states('0')",
     "select * from kl.stale_states('1 day')",
-    "select to_jsonb(freshness) - 'age' from kl.freshness",
-    # The earlier release lacks the column short_name.
+    # The earlier release lacks the columns last_apply_author and short_name.
+    "select to_jsonb(freshness) - 'age' - 'last_apply_author' from kl.freshness",
     "select to_jsonb(found) - 'short_name' from kl.drift_history as found",
     "select to_jsonb(found) - 'short_name' from kl.list_findings(null, true) as found",
     "select to_jsonb(found) - 'short_name' from kl.list_drift('drifted') as found",
@@ -32,7 +32,10 @@ _QUERIES = (
     ),
     "select name, status from kl.health_checks() where name = 'versions'",
     "select state_name, kl.is_failure_announced(state_name) from kl.states",
-    "select state_name, kl.state_status(state_name) -> 'last_refresh' from kl.states",
+    (
+        "select state_name, nullif(kl.state_status(state_name)::jsonb -> 'last_refresh', 'null')"
+        " - 'short_name' from kl.states"
+    ),
 )
 
 

@@ -32,9 +32,9 @@ _FUNCTIONS = (
     f"{_VERSIONS} select r.* from v, kl.resources_at(v.name, v.no) as r",
     f"{_VERSIONS} select d.* from v, kl.diff_versions(v.name, v.no) as d",
     f"select t.* from ({_ADDRESSES}) as a, kl.resource_timeline(a.state_name, a.address) as t",
-    f"select t.* from ({_CURRENT}) as a, kl.value_authors(a.state_name, a.address) as t",
     "select * from kl.search_resources('id-')",
 )
+_AUTHORS = f"select t.* from ({_CURRENT}) as a, kl.value_authors(a.state_name, a.address) as t"
 
 
 def marks(*names: str) -> list[list[Json]]:
@@ -45,7 +45,10 @@ def marks(*names: str) -> list[list[Json]]:
 def query_results(analyst: Connection) -> Iterator[tuple[str, str]]:
     """Yield a query for each view and each function that shows values, with its rows as JSON."""
     views = [f"select * from kl.{name}" for (name,) in analyst.execute(_VIEWS).fetchall()]
-    for query in (*views, *_FUNCTIONS):
+    # The tests of upgrades also read earlier releases, which lack this function.
+    [(has_authors,)] = analyst.execute("select to_regproc('kl.value_authors') is not null")
+    authors = [_AUTHORS] if has_authors else []
+    for query in (*views, *_FUNCTIONS, *authors):
         rows = analyst.execute(
             sql.SQL("select to_json(q)::text from ({}) q").format(sql.SQL(query))
         )
