@@ -246,7 +246,13 @@ as $$
         cross join lateral (
             select
                 kl_internal.field_path(node.path, field.key), field.value, field.key,
-                row_number() over (order by field.key collate "C")
+                row_number() over (
+                    -- Pad each number to 20 digits, so that ship_2 comes before ship_10.
+                    order by regexp_replace(
+                        regexp_replace(field.key, '[0-9]+', repeat('0', 20) || '\&', 'g'),
+                        '0*([0-9]{20})', '\1', 'g'
+                    ) collate "C", field.key collate "C"
+                )
             from jsonb_each(case jsonb_typeof(node.value) when 'object' then node.value end)
                 as field
             union all
