@@ -4,29 +4,39 @@ The tree is only read afterwards, and never run. These steps follow PostgreSQL's
 
 1. Each use of a user's own view, or of a WITH table that is not recursive, becomes a subquery.
 2. A list of column names, as in `inventory as i (a, b)`, becomes aliases in a select list.
-3. Each FROM item gets a unique alias, which qualifies its columns.
-4. A subquery that only filters and selects is merged into its reader: its FROM items take its
+3. ORDER BY gets expressions in place of positions and aliases, if a limit depends on it. Otherwise
+   a subquery loses its ORDER BY.
+4. Each FROM item gets a unique alias, which qualifies its columns.
+5. A subquery that only filters and selects is merged into its reader: its FROM items take its
    place, and its expressions replace its columns.
 
-A subquery that groups, sorts, limits or unites rows stays, because its reader's conditions do not
+A subquery that groups, limits or unites rows stays, because its reader's conditions do not
 say which rows it depends on. The other modules follow its columns by their names.
 """
 
 # ruff: noqa: ANN401 - the nodes of pglast have no useful types
 
-from collections.abc import Iterator, Mapping
 from copy import deepcopy
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from pglast import ast
 from pglast.enums import JoinType
 
-from pyengine._statements.items import UNPACKS, column_name, is_star, qualifier_of
+from pyengine._statements.columns import (
+    Relations,
+    alias_of,
+    columns_of,
+    find_owner,
+    from_items,
+    items_under,
+    relation_key,
+    result_name,
+)
+from pyengine._statements.items import column_name, is_star, qualifier_of
 from pyengine._statements.shown import is_shown
 from pyengine._statements.tree import (
     Placed,
     constant_of,
-    first_arm,
     function_name,
     own_tables,
     walk,
@@ -45,18 +55,6 @@ class TooComplexError(Exception):
     """A statement is too large to read."""
 
 
-class Relation(NamedTuple):
-    """What the database knows of a view or a table."""
-
-    columns: list[str]
-    # The parsed query of a user's own view. None for any other relation.
-    query: Any
-
-
-# By the schema, if the statement names one, and the name.
-Relations = Mapping[tuple[str | None, str], Relation]
-
-
 def flatten(statement: Any, relations: Relations) -> None:
     """Rewrite a statement in place. Raises `TooComplexError`."""
     _Flattener(relations).flatten(statement)
@@ -69,11 +67,11 @@ class _Flattener:
 
     def flatten(self, statement: Any) -> None:
         self._inline_tables(statement)
-        for node, _ in _from_the_inside(statement):
+        for node, parents in _from_the_inside(statement):
             if isinstance(node, ast.RangeSubselect):
                 self._apply_column_list(node)
-            elif isinstance(node, ast.SelectStmt) and (node.limitCount or node.limitOffset):
-                self._spell_out_sort_keys(node)
+            elif isinstance(node, ast.SelectStmt) and node.sortClause:
+                self._settle_order(node, parents)
         self._qualify_columns(statement)
         for node, parents in _from_the_inside(statement):
             if isinstance(node, ast.RangeSubselect) and _only_selects(node):
@@ -91,14 +89,15 @@ class _Flattener:
             if isinstance(query, ast.SelectStmt) and query.withClause:
                 self._inline_with_clause(query)
         for node, parents in list(walk(statement)):
-            relation = self._relation(node)
-            if not relation or (not node.schemaname and node.relname in own_tables(parents)):
+            relation = self._relations.get(relation_key(node))
+            if not relation or _is_with_table(node, parents):
                 continue
             if relation.query:
                 query = self._copy(relation.query)
                 self._inline_tables(query)
             elif node.alias and node.alias.colnames:
-                source = ast.RangeVar(schemaname=node.schemaname, relname=node.relname)
+                source = self._copy(node)
+                source.alias = None
                 query = ast.SelectStmt(targetList=(_target(ast.A_Star()),), fromClause=(source,))
             else:
                 continue
@@ -115,11 +114,6 @@ class _Flattener:
                     subquery = _as_subquery(node, self._copy(table.ctequery), table.aliascolnames)
                     _replace(parents[-1], node, subquery)
 
-    def _relation(self, node: Any) -> Relation | None:
-        if isinstance(node, ast.RangeVar):
-            return self._relations.get((node.schemaname, str(node.relname)))
-        return None
-
     def _apply_column_list(self, subquery: Any) -> None:
         query = subquery.subquery
         if not (subquery.alias and subquery.alias.colnames and query.targetList):
@@ -129,6 +123,25 @@ class _Flattener:
                 _set_name(target, name.sval)
             query.targetList, subquery.alias.colnames = tuple(targets), None
 
+    def _settle_order(self, query: Any, parents: tuple[Any, ...]) -> None:
+        if query.limitCount or query.limitOffset or any(map(_chooses_by_order, parents)):
+            self._spell_out_sort_keys(query)
+        elif parents and isinstance(parents[-1], ast.RangeSubselect) and not query.distinctClause:
+            query.sortClause = None
+
+    def _spell_out_sort_keys(self, query: Any) -> None:
+        """Replace each position or alias in ORDER BY with its expression."""
+        targets = self._without_stars(query) or query.targetList or ()
+        for key in query.sortClause:
+            name = column_name(key.node)
+            is_bare_name = name and not qualifier_of(key.node)
+            for position, target in enumerate(targets, start=1):
+                if constant_of(key.node) == position or (
+                    is_bare_name and result_name(target) == name
+                ):
+                    key.node = self._copy(target.val)
+                    break
+
     def _without_stars(self, query: Any) -> list[Any] | None:
         """Return a select list with the columns of its stars, or None if those are unknown."""
         targets = []
@@ -136,71 +149,28 @@ class _Flattener:
             if not is_star(target.val):
                 targets.append(target)
                 continue
-            items = _items_under(target.val, query)
+            items = items_under(target.val, query)
             # The star of a join omits the columns that USING repeats.
-            if len(items) != 1 or (columns := self._columns(items[0])) is None:
+            if len(items) != 1 or (columns := columns_of(items[0], self._relations)) is None:
                 return None
-            targets += [_target(_alias(items[0]), column) for column in columns]
+            targets += [_target(alias_of(items[0]), column) for column in columns]
         return targets
-
-    def _columns(self, item: Any) -> list[str] | None:
-        """Return the names of the columns of a FROM item, or None if they are unknown."""
-        listed = [name.sval for name in getattr(item.alias, "colnames", None) or ()]
-        if _unpacks(item):
-            defined = [column.colname for column in item.coldeflist or ()]
-            return listed or defined or ["key", "value"]
-        if listed:
-            return None
-        if relation := self._relation(item):
-            return relation.columns
-        if not isinstance(item, ast.RangeSubselect):
-            return None
-        query = first_arm(item.subquery)
-        names = []
-        for target in query.targetList or ():
-            if not is_star(target.val):
-                names.append(_name(target))
-                continue
-            for source in _items_under(target.val, query):
-                if (columns := self._columns(source)) is None:
-                    return None
-                names += columns
-        return names
-
-    def _owner(self, column: Any, parents: tuple[Any, ...]) -> Any:
-        """Return the FROM item that a column or a whole row belongs to, or None in any doubt."""
-        qualifier, name = qualifier_of(column), column_name(column)
-        for query in reversed(parents):
-            if not isinstance(query, ast.SelectStmt):
-                continue
-            items = [item for item in _items(query.fromClause) if not _is_in(item, parents)]
-            if qualifier:
-                owners = [item for item in items if _alias(item) == qualifier]
-            else:
-                owners = (
-                    [item for item in items if name in (self._columns(item) or ())]
-                    or [item for item in items if _alias(item) == name]
-                    or [item for item in items if self._columns(item) is None]
-                )
-            if owners:
-                return owners[0] if len(owners) == 1 else None
-        return None
 
     def _qualify_columns(self, statement: Any) -> None:
         """Rename all FROM items. A whole row, or the result of a function, becomes the alias."""
         queries = [node for node, _ in walk(statement) if isinstance(node, ast.SelectStmt)]
-        items = [item for query in queries for item in _items(query.fromClause)]
+        items = [item for query in queries for item in from_items(query.fromClause)]
         aliases = {id(item): f"{_ITEM}{number}" for number, item in enumerate(items)}
         replacements = []
         for column, parents in walk(statement):
             if not isinstance(column, ast.ColumnRef) or _sorts_by_alias(parents):
                 continue
-            if (is_star(column) and not qualifier_of(column)) or not (
-                item := self._owner(column, parents)
-            ):
+            is_bare_star = is_star(column) and not qualifier_of(column)
+            item = None if is_bare_star else find_owner(column, parents, self._relations)
+            if item is None:
                 continue
-            is_alias = not qualifier_of(column) and column_name(column) == _alias(item)
-            is_whole = is_alias and _alias(item) not in (self._columns(item) or ())
+            is_alias = not qualifier_of(column) and column_name(column) == alias_of(item)
+            is_whole = is_alias and alias_of(item) not in (columns_of(item, self._relations) or ())
             names = () if is_whole else (column_name(column) or ast.A_Star(),)
             replacements.append((parents[-1], column, _column(aliases[id(item)], *names)))
         for replacement in replacements:
@@ -216,9 +186,9 @@ class _Flattener:
         _split_stars(reader)
         _split_stars(query)
         for column, above in list(walk(reader)):
-            if not isinstance(column, ast.ColumnRef) or _first_name(column) != _alias(subquery):
+            if not isinstance(column, ast.ColumnRef) or _first_name(column) != alias_of(subquery):
                 continue
-            if is_star(column) and _is_in(above[-1], reader.targetList or ()):
+            if is_star(column) and any(above[-1] is each for each in reader.targetList or ()):
                 _replace_target(reader, above[-1], self._copy(query.targetList or ()))
             elif is_star(column) or not qualifier_of(column):
                 _replace_column(above[-1], column, self._whole_row(query))
@@ -231,12 +201,12 @@ class _Flattener:
     def _expression(self, name: str, query: Any) -> Any:
         """Return the expression behind a column of a subquery."""
         for target in query.targetList:
-            if _name(target) == name:
+            if result_name(target) == name:
                 return self._copy(target.val)
         stars = [target.val for target in query.targetList if is_star(target.val)]
-        items = [item for star in stars for item in _items_under(star, query)]
-        owners = [item for item in items if name in (self._columns(item) or [name])]
-        return _column(_alias(owners[0]), name) if len(owners) == 1 else _column(name)
+        items = [item for star in stars for item in items_under(star, query)]
+        owners = [item for item in items if name in (columns_of(item, self._relations) or [name])]
+        return _column(alias_of(owners[0]), name) if len(owners) == 1 else _column(name)
 
     def _whole_row(self, query: Any) -> Any:
         values = [
@@ -245,21 +215,24 @@ class _Flattener:
         ]
         return values[0] if len(values) == 1 else ast.RowExpr(args=tuple(values))
 
-    def _spell_out_sort_keys(self, query: Any) -> None:
-        """Replace each position or alias in ORDER BY with its expression."""
-        for key in query.sortClause or ():
-            for position, target in enumerate(self._without_stars(query) or query.targetList or ()):
-                is_named = target.name and column_name(key.node) == target.name
-                if constant_of(key.node) == position + 1 or (
-                    is_named and not qualifier_of(key.node)
-                ):
-                    key.node = self._copy(target.val)
-                    break
-
 
 def _from_the_inside(statement: Any) -> list[Placed]:
     """Return each node before the nodes above it."""
     return list(walk(statement))[::-1]
+
+
+def _is_with_table(item: Any, parents: tuple[Any, ...]) -> bool:
+    is_bare_name = isinstance(item, ast.RangeVar) and not item.schemaname
+    return is_bare_name and item.relname in own_tables(parents)
+
+
+def _chooses_by_order(query: Any) -> bool:
+    """Return whether a node is a query whose rows depend on the order in which it gets them."""
+    if not isinstance(query, ast.SelectStmt):
+        return False
+    has_distinct_on = any(query.distinctClause or ())  # a plain DISTINCT has one key, None
+    has_window = any(getattr(node, "over", None) for node, _ in walk(query.targetList or ()))
+    return bool(query.limitCount or query.limitOffset or has_distinct_on or has_window)
 
 
 def _only_selects(subquery: Any) -> bool:
@@ -316,52 +289,14 @@ def _split_stars(query: Any) -> None:
     """Replace `*` with `a.*, b.*`."""
     for target in query.targetList or ():
         if is_star(target.val) and not qualifier_of(target.val):
-            stars = [_target(_alias(item), ast.A_Star()) for item in _items(query.fromClause)]
+            stars = [_target(alias_of(item), ast.A_Star()) for item in from_items(query.fromClause)]
             _replace_target(query, target, stars)
 
 
 def _as_subquery(use: Any, query: Any, names: Any = None) -> ast.RangeSubselect:
     own_names = getattr(use.alias, "colnames", None) or ()
     names = (*own_names, *(names or ())[len(own_names) :])
-    return ast.RangeSubselect(subquery=query, alias=ast.Alias(_alias(use), names or None))
-
-
-def _items(entries: Any) -> Iterator[Any]:
-    """Yield the relations, functions and subqueries of a FROM clause."""
-    for entry in filter(None, entries or ()):
-        if isinstance(entry, ast.JoinExpr):
-            yield from _items((entry.larg, entry.rarg))
-        else:
-            yield entry.relation if isinstance(entry, ast.RangeTableSample) else entry
-
-
-def _items_under(star: Any, query: Any) -> list[Any]:
-    return [item for item in _items(query.fromClause) if qualifier_of(star) in (None, _alias(item))]
-
-
-def _is_in(item: Any, parents: tuple[Any, ...]) -> bool:
-    return any(parent is item for parent in parents)
-
-
-def _alias(item: Any) -> str:
-    if item.alias:
-        return str(item.alias.aliasname)
-    if isinstance(item, ast.RangeFunction) and item.functions:
-        return function_name(item.functions[0][0])
-    return getattr(item, "relname", "")
-
-
-def _unpacks(item: Any) -> bool:
-    calls = getattr(item, "functions", None)
-    return bool(calls and UNPACKS.match(function_name(calls[0][0])))
-
-
-def _name(target: Any) -> str:
-    """Return the name of a result column, or "" if nothing would refer to it."""
-    value = target.val
-    while isinstance(value, ast.TypeCast):
-        value = value.arg
-    return target.name or column_name(value) or function_name(value)
+    return ast.RangeSubselect(subquery=query, alias=ast.Alias(alias_of(use), names or None))
 
 
 def _set_name(target: Any, name: str) -> None:
@@ -396,7 +331,7 @@ def _replace_target(query: Any, star: Any, targets: Any) -> None:
 
 def _replace_column(parent: Any, column: Any, value: Any) -> None:
     """Replace a column with an expression. An entry of a select list keeps its name."""
-    name = _name(parent) if isinstance(parent, ast.ResTarget) else ""
+    name = result_name(parent) if isinstance(parent, ast.ResTarget) else ""
     _replace(parent, column, value)
     if name:
         _set_name(parent, name)

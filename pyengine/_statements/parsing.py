@@ -7,21 +7,35 @@ import psycopg
 from pglast import ast
 
 from pyengine import db
-from pyengine._statements.flattening import Relation, TooComplexError, flatten
+from pyengine._statements.columns import Key, Relation, Relations, relation_key
+from pyengine._statements.flattening import TooComplexError, flatten
 from pyengine._statements.tree import walk
 
 LONGEST_PARSED: Final = 10_000  # characters; the parser could run out of stack on longer input
 # The columns of the given relations, and the text of those that are a user's own views. Any role
 # may read these catalogs. A typed view has the column _unreadable.
 _RELATIONS: Final = """
+    with named as (
+        select given.schema, given.name, function.proargnames, function.pronargs, result.typname
+        from unnest(%s::name[], %s::name[]) as given (schema, name)
+        left join pg_catalog.pg_proc as function on given.name like '%%()'
+            and function.proname = rtrim(given.name, '()')::name
+            and function.pronamespace = 'kl'::regnamespace and function.proretset
+        left join pg_catalog.pg_type as result on result.oid = function.prorettype
+    )
+    -- A function of schema kl lists its columns after its arguments, or returns a view's rows.
+    select named.schema, named.name, named.proargnames[named.pronargs + 1:], null
+    from named
+    where named.typname = 'record'
+    union all
     select named.schema, named.name, listed.columns, case
         when relation.relkind = 'v'
             and schema.nspname not in ('kl', 'kl_internal', 'pg_catalog', 'information_schema')
             and not (schema.nspname = 'types' and '_unreadable' = any (listed.columns))
         then pg_catalog.pg_get_viewdef(relation.oid)
     end
-    from unnest(%s::name[], %s::name[]) as named (schema, name)
-    join pg_catalog.pg_class as relation on relation.relname = named.name
+    from named
+    join pg_catalog.pg_class as relation on relation.relname = coalesce(named.typname, named.name)
     join pg_catalog.pg_namespace as schema on schema.oid = relation.relnamespace
     cross join lateral (
         select array_agg(attribute.attname::text order by attribute.attnum)
@@ -61,15 +75,13 @@ def _parse_query(text: str) -> ast.Node:
     return query
 
 
-async def _find_relations(
-    conn: db.Connection, statement: ast.Node
-) -> dict[tuple[str | None, str], Relation]:
+async def _find_relations(conn: db.Connection, statement: ast.Node) -> Relations:
     """Look up the relations that a query names, and those that its own views name."""
-    relations: dict[tuple[str | None, str], Relation] = {}
+    relations: dict[Key | None, Relation] = {}
     queries = [statement]
     while queries:
-        nodes = [node for node, _ in walk(tuple(queries)) if isinstance(node, ast.RangeVar)]
-        names = {(node.schemaname, str(node.relname)) for node in nodes} - relations.keys()
+        keys = {relation_key(node) for node, _ in walk(tuple(queries))}
+        names = [key for key in keys if key and key not in relations]
         if not names:
             break
         async with conn.transaction(force_rollback=True):

@@ -8,7 +8,7 @@ import msgspec
 from pglast import ast
 from pglast.enums import A_Expr_Kind
 
-from pyengine._statements.items import column_name, constant_strings
+from pyengine._statements.items import column_name, constant_strings, qualifier_of
 from pyengine._statements.tree import (
     Placed,
     array_elements,
@@ -179,36 +179,17 @@ def _replaces_only_null(value: Any, user: Any) -> bool:  # noqa: ANN401
 
 
 def _uses_of_result(call: ast.Node, parents: list[Any]) -> Iterator[Placed]:
-    """Yield the expressions that stand for the result of a call, given the nodes above it.
-
-    An alias that its query defines twice is not followed.
-    """
+    """Yield the expressions that stand for the result of a call, given the nodes above it."""
     item = parents[-1]
     if not isinstance(item, ast.RangeFunction):
         yield call, tuple(parents)
-        return
-    if item.is_rowsfrom or item.alias is None:
-        return
-    alias = item.alias.aliasname
-    depth = max(no for no, parent in enumerate(parents) if isinstance(parent, ast.SelectStmt))
-    nodes = list(walk(parents[depth]))
-    if sum(isinstance(node, ast.Alias) and node.aliasname == alias for node, _ in nodes) > 1:
-        return
-    if item.alias.colnames:
-        column = item.alias.colnames[0].sval
-        spellings = [[alias, column]]
-    else:
-        column = alias
-        spellings = [[alias, "value"]]
-    others = [node for node, _ in nodes if isinstance(node, ast.Alias) and node is not item.alias]
-    if not any(name.sval == column for other in others for name in other.colnames or ()):
-        spellings.append([column])
-
-    for node, around in nodes:
-        fields = node.fields or () if isinstance(node, ast.ColumnRef) else ()
-        is_named = [getattr(field, "sval", None) for field in fields] in spellings
-        if is_named and not any(parent is item for parent in around):
-            yield node, (*parents[:depth], *around)
+    elif item.alias and not item.is_rowsfrom:
+        alias = item.alias.aliasname
+        column = item.alias.colnames[0].sval if item.alias.colnames else "value"
+        for node, around in walk(parents[0]):
+            name = column_name(node)
+            if name and (qualifier_of(node), name) in ((alias, column), (None, alias)):
+                yield node, around
 
 
 def _as_lax(path: Path) -> Path:

@@ -5,7 +5,7 @@ time, and is harmless if it asks only about later ones. A query of the history t
 asks about all time.
 
 A *limit* is a condition that excludes the early rows, or a way of taking only the latest ones. Each
-use of a history view needs one: in its own query, or in every query that reads that query's rows.
+use of a history view needs one: in its own query, or in a query that reads that query's rows.
 """
 
 from collections.abc import Sequence
@@ -68,19 +68,22 @@ def is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node
 
 def _covers_all_time(nodes: Sequence[Placed]) -> bool:
     """Return whether the rows of a history view can reach the result without passing a limit."""
-    queries = [(node, parents) for node, parents in nodes if isinstance(node, ast.SelectStmt)]
-    pending = [placed for placed in queries if _scans_history(*placed)]
-    seen = set()
-    while pending:
-        query, parents = pending.pop()
-        if id(query) in seen or _has_limit(query, parents):
-            continue
-        seen.add(id(query))
-        readers = _readers_of(parents, queries)
-        if not readers:
-            return True
-        pending += readers
-    return False
+    return any(
+        _scans_history(query, parents) and not _passes_limit(query, parents)
+        for query, parents in nodes
+        if isinstance(query, ast.SelectStmt)
+    )
+
+
+def _passes_limit(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
+    """Return whether a query has a limit, or hands its rows to a reader that does."""
+    if _has_limit(query, parents):
+        return True
+    # The arms of a union are the only queries directly inside a query.
+    if not parents or not isinstance(parents[-1], ast.RangeSubselect | ast.SelectStmt):
+        return False
+    depth = max(no for no, parent in enumerate(parents) if isinstance(parent, ast.SelectStmt))
+    return _passes_limit(parents[depth], parents[:depth])
 
 
 def _scans_history(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
@@ -93,22 +96,6 @@ def _scans_history(query: ast.SelectStmt, parents: tuple[Any, ...]) -> bool:
     may_be_lookup = views == ["state_versions"] or len(items) == 1
     conditions = _own_nodes(query.fromClause, query.whereClause)
     return not (may_be_lookup and any(map(_joins_by_version, conditions)))
-
-
-def _readers_of(parents: tuple[Any, ...], queries: Sequence[Placed]) -> list[Placed]:
-    """Return the queries that take their rows from the query below `parents`."""
-    match parents:
-        case (*_, ast.CommonTableExpr(ctename=table)):
-            return [
-                (query, above)
-                for query, above in queries
-                for node in _own_nodes(query.fromClause)
-                if isinstance(node, ast.RangeVar) and node.relname == table
-            ]
-        case (*_, ast.RangeSubselect() | ast.SelectStmt()):  # the latter is a union
-            enclosing = [node for node in parents if isinstance(node, ast.SelectStmt)]
-            return [placed for placed in queries if placed[0] is enclosing[-1]]
-    return []
 
 
 def _own_nodes(*clauses: Any) -> list[Any]:  # noqa: ANN401 - nodes

@@ -1,8 +1,8 @@
-"""Tell from the text of a query which columns and attributes it reads.
+"""Tell from a flattened query which columns and attributes it reads.
 
-sql/functions/notices/query_notices.sql decides from this which warnings the result needs. Names are
-not resolved, so a column counts for every view that has one of that name. Wherever the text leaves
-a doubt, the query counts as reading everything.
+sql/functions/notices/query_notices.sql decides from this which warnings the result needs. A column
+counts for every view that has one of that name. Wherever the text leaves a doubt, the query counts
+as reading everything.
 """
 
 from collections.abc import Iterator
@@ -149,16 +149,11 @@ def _only_counts(user: Any) -> bool:  # noqa: ANN401
 
 def _name_of_rows(node: Any) -> str | None:  # noqa: ANN401
     """Return the name under which an item of FROM offers whole rows that may have attributes."""
-    if isinstance(node, ast.RangeFunction):
-        names = [function_name(call) for call, _ in node.functions or ()]
-        if all(map(UNPACKS.match, names)):
-            return None
-        return node.alias.aliasname if node.alias else names[0]
-    if isinstance(node, ast.RangeVar):
-        return node.alias.aliasname if node.alias else node.relname
-    if isinstance(node, ast.RangeSubselect | ast.JoinExpr) and node.alias:
-        return node.alias.aliasname
-    return None
+    calls = getattr(node, "functions", None)
+    if calls and all(UNPACKS.match(function_name(call)) for call, _ in calls):
+        return None
+    alias = getattr(node, "alias", None)
+    return alias.aliasname if alias else None
 
 
 def _renames_columns(node: Any, *, has_passed_on: bool) -> bool:  # noqa: ANN401

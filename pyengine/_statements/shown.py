@@ -74,8 +74,8 @@ def _handed_on(
     """Yield the columns that a query neither computes nor compares. `names` replace its own."""
     if not isinstance(query, ast.SelectStmt) or query.distinctClause or query.groupClause:
         return
-    # With a limit, the order decides which rows appear, and it can refer to the result columns.
-    # The limit of a subquery may be further out.
+    # The order decides which rows appear, if there is a limit here or further out. Flattening has
+    # replaced the sort keys that refer to result columns, except in a union or behind a star.
     is_cut = query.limitCount or query.limitOffset or not is_outermost
     sorted_by = [item.node for item in query.sortClause or ()] if is_cut else []
     names = names or _result_names(query)
@@ -87,10 +87,7 @@ def _handed_on(
         return
     if any(isinstance(key, ast.A_Const) for key in sorted_by):
         return
-    keys = {column_name(key) for key in sorted_by}
     for position, target in enumerate(query.targetList or ()):
-        if target.name is not None and target.name in keys:
-            continue
         name = names[position] if position < len(names) and not is_star(target.val) else None
         if is_shown(target.val):
             yield _Column(target, name)

@@ -9,6 +9,7 @@ import pytest
 from psycopg import sql
 
 from examples.sample.recording import FILE, replay
+from pyengine._statements.flattening import flatten
 from pyengine._statements.reads import find_reads
 from tests.support.documents import encoded, resource, state
 from tests.support.pages import ROOT
@@ -115,7 +116,9 @@ def test_no_query_or_policy_of_the_project_gets_a_warning_about_names(server):
         statements += [block for block in blocks if re.match(r"(--.*\n)*(select|with)\b", block)]
     paths = 0
     for statement in statements:
-        reads = find_reads(pglast.parse_sql(statement)[0].stmt)
+        tree = pglast.parse_sql(statement)[0].stmt
+        flatten(tree, {})
+        reads = find_reads(tree)
         paths += len(reads.paths)
         encoded_reads = msgspec.json.encode(reads).decode()
         assert server.rows("select kl.name_notices(%(reads)s)", reads=encoded_reads) == [], (

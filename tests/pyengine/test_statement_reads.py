@@ -3,11 +3,14 @@
 import pglast
 import pytest
 
+from pyengine._statements.flattening import flatten
 from pyengine._statements.reads import find_reads
 
 
 def reads_of(sql):
-    return find_reads(pglast.parse_sql(sql)[0].stmt)
+    statement = pglast.parse_sql(sql)[0].stmt
+    flatten(statement, {})
+    return find_reads(statement)
 
 
 @pytest.mark.parametrize(
@@ -38,8 +41,8 @@ def reads_of(sql):
         ("select properties ->> name from inventory", None),
         ("select properties @? '$.*.a' from inventory", None),
         ("select properties @? '$.keyvalue()' from inventory", None),
-        ("select p ->> 'a' from (select properties as p from inventory) as i", None),
-        ("select p ->> 'a' from (select properties from inventory) as i (p)", None),
+        ("select p ->> 'a' from (select properties as p from inventory) as i", "a"),
+        ("select p ->> 'a' from (select properties from inventory) as i (p)", "a"),
         ("with i as (select properties from inventory) select * from i", None),
         ("select count(*) from (select distinct properties from inventory) as i", None),
         ("select count(*) from (select properties from inventory group by 1) as i", None),

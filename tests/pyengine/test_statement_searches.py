@@ -3,11 +3,14 @@
 import pglast
 import pytest
 
+from pyengine._statements.flattening import flatten
 from pyengine._statements.reads import find_reads
 
 
 def searches(sql):
-    return find_reads(pglast.parse_sql(sql)[0].stmt).compares_text
+    statement = pglast.parse_sql(sql)[0].stmt
+    flatten(statement, {})
+    return find_reads(statement).compares_text
 
 
 @pytest.mark.parametrize(
@@ -18,7 +21,7 @@ def searches(sql):
         """select from inventory where properties @? '$.** ? (@ == "x")'""",
         "select from inventory as i where to_jsonb(i)::text like '%x%'",
         "select from types.aws_instance as i where i::text like '%x%'",
-        "select from (select properties as p from inventory) as i where p ->> 'a' = 'x'",
+        "select from (select properties as p from inventory limit 9) as i where p ->> 'a' = 'x'",
         "select from resource_changes where changes::text like '%x%'",
         "select from resource_history where attributes <> previous_attributes",
         "select count(distinct properties) from inventory",

@@ -111,9 +111,7 @@ def test_an_own_view_has_the_verdict_of_its_text(server, fails, sql):
     )
     verdict = fails("table saved")
     assert verdict or sql not in WRONG
-    # A view's text lists the columns of a function, whose conditions then narrow no warning.
-    if "inventory_at" not in sql:
-        assert verdict == fails(f"select * from ({sql}) as saved")
+    assert verdict == fails(f"select * from ({sql}) as saved")
 
 
 def test_own_views_are_read_through_each_other(server, fails):

@@ -120,6 +120,8 @@ WRONG = [
     ),
     f"select address {SHOP} order by {AMI} limit 1",
     f"select {AMI} as ami {SHOP} order by ami limit 1",
+    f"select address from (select address, {AMI} as ami {SHOP} order by ami) as own limit 1",
+    f"select row_number() over () from (select {AMI} {SHOP} order by 1) as own",
     f"select from (select properties as p {SHOP}) as own where p ->> 'ami' = 'treetop'",
     (
         f"select from (select address {SHOP}) as a, (select type {OLD} limit 1) as b"
@@ -224,6 +226,7 @@ RIGHT = [
     f"select {DIFFS} and diff ->> 'path' = 'id' and diff ->> 'new' = 'i-1'",
     f"select format('%s -> %s', diff ->> 'old', diff ->> 'new') {DIFFS}",
     f"select address || ': ' || ({AMI}) {SHOP}",
+    f"select * from (select address, {AMI} as ami {SHOP} order by ami) as own",
 ]
 WRONG += [sql.replace("KEY", "toport") for sql in INDIRECT]
 RIGHT += [sql.replace("KEY", "to_port") for sql in INDIRECT]
