@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from pyengine._workflows.planning.reporting.summary import ChangeRecord, diffs_of
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
+from pyengine._workflows.planning.reporting.summary import diffs_of
 from pyengine._workflows.planning.values.default_tags import find_retagged_keys
 from pyengine._workflows.planning.values.diff import ChangeValues
 from pyengine._workflows.terraform.plan import PlannedChange

@@ -6,7 +6,8 @@ import re
 from markdown_it import MarkdownIt
 
 from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.reporting.summary import ChangeRecord, as_markdown, section_of
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
+from pyengine._workflows.planning.reporting.summary import as_markdown, section_of
 from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
 
 

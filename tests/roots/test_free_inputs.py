@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from pyengine._workflows.planning.reporting.summary import ChangeRecord, Section, as_markdown
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
+from pyengine._workflows.planning.reporting.summary import Section, as_markdown
 from tests.support.reviewed_values import APPLY, PLACEHOLDERS, PLAN, review, summary
 from tests.support.scoped_plans import install_providers
 

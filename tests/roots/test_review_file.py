@@ -8,7 +8,7 @@ import msgspec
 import pytest
 
 from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.reporting.summary import ChangeRecord
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
 from pyengine._workflows.roots.skipping.files import files_digest
 from tests.support.disk import REQUIRED, install_disk, item, use_account
 from tests.support.scoped_plans import install_providers

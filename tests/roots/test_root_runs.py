@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from pyengine._workflows.planning.reporting.summary import ChangeRecord
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing import report
 from tests.support.network_mirror import network_mirror

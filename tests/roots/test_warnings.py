@@ -6,7 +6,8 @@ import subprocess
 import pytest
 
 from pyengine._workflows.notices import Callout, RoutineNotice, as_warning
-from pyengine._workflows.planning.reporting.summary import ChangeRecord, code
+from pyengine._workflows.planning.reporting.change_records import ChangeRecord
+from pyengine._workflows.planning.reporting.summary import code
 from pyengine._workflows.roots.outcome import RootOutcome, Status
 from pyengine._workflows.roots.reviewing.report import as_markdown
 

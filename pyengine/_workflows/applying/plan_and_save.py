@@ -10,14 +10,8 @@ from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.verdict import RULES, STOPS, Entrance, Objection, Verdict
 from pyengine._workflows.planning.planner import Planner
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.reporting.summary import (
-    addresses_in,
-    as_markdown,
-    code,
-    records_of,
-    section_of,
-    totals,
-)
+from pyengine._workflows.planning.reporting.change_records import addresses_in, records_of, totals
+from pyengine._workflows.planning.reporting.summary import as_markdown, code, section_of
 from pyengine._workflows.planning.request import Request
 from pyengine._workflows.planning.rounds.one_round import CHANGES, PlanFailedError, Workplace
 from pyengine._workflows.planning.values.masking import PlanValues, read_values

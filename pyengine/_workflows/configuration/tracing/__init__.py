@@ -17,6 +17,7 @@ tests/acceptance/test_generated_expressions.py checks two promises against Terra
   and operators, `unification` for implicit conversions, and `files` and `documents` for data files.
 - `scopes` resolves references in an instance of a module or a block, with `variable_types` and
   `data_sources`.
+- `instances` collects the sources of a plan's instances.
 - `default_tags` finds what each default tag of a provider reads.
 - `loop_inputs` finds the inputs that a `for_each` combines.
 """

@@ -4,10 +4,8 @@ configuration/tracing finds the sources, such as `acl` in cfg.yml. Two plans may
 through different paths: one takes `acl`, and the other the whole file. So a plan also records the
 sources around those that it reads. They count only if the other plan reads them.
 
-A plan that adds a block reads all keys of its loops, since the merged code would have an instance
-for a colleague's key, too. Likewise, a module is a loop that combines its calls with its blocks. A
-retag (concurrency/retags.py) reads only the default tags, and the value of an unbound tag is never
-read.
+A module counts as a loop that combines its calls with its blocks. A retag (concurrency/retags.py)
+reads only the default tags, and the value of an unbound tag is never read.
 
 Names and contents may be secret, so both are HMACs. Only a caller who may read the root module's
 state gets the key, so no other token can test a guess against a colleague's run.
@@ -26,13 +24,7 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from pyengine._workflows.configuration.addresses import (
-    Node,
-    enclosing,
-    node_of,
-    parent,
-    show,
-)
+from pyengine._workflows.configuration.addresses import Node, node_of, show
 from pyengine._workflows.configuration.block_texts import hash_texts
 from pyengine._workflows.configuration.file_reads import FileReads
 from pyengine._workflows.configuration.graph import Configuration
@@ -43,13 +35,9 @@ from pyengine._workflows.configuration.tracing.data_sources import (
     DataSources,
     data_source_of,
     has_type,
-    instance_keys,
 )
-from pyengine._workflows.configuration.tracing.default_tags import trace_default_tags
-from pyengine._workflows.configuration.tracing.definitions import Definitions
-from pyengine._workflows.configuration.tracing.files import Files
+from pyengine._workflows.configuration.tracing.instances import Trace
 from pyengine._workflows.configuration.tracing.loop_inputs import group_inputs
-from pyengine._workflows.configuration.tracing.scopes import Scope, ScopeOfNewBlock
 from pyengine._workflows.configuration.tracing.sources import (
     ABSENT,
     Aspect,
@@ -57,7 +45,7 @@ from pyengine._workflows.configuration.tracing.sources import (
     digest_of,
     unbundle,
 )
-from pyengine._workflows.configuration.tracing.traced import Collection, collection_of
+from pyengine._workflows.configuration.tracing.traced import Collection
 from pyengine._workflows.configuration.variables import Variables
 from pyengine._workflows.planning.concurrency.retags import find_retags, list_unbound_tags
 from pyengine._workflows.planning.preparing.root_module import RootModule
@@ -232,7 +220,7 @@ def hash_values(
     # This source differs between any two plans. One that kl cannot trace reads it.
     everything = Source("everything", os.urandom(16), "source code that kl cannot trace")
     key_id = hasher.hash(_PURPOSE)
-    trace = _Trace(configuration, variables, started_in or configuration.directory, data)
+    trace = Trace(configuration, variables, started_in or configuration.directory, data)
     try:
         for address in written:
             trace.add(address, is_new=node_of(address) in new_blocks)
@@ -283,73 +271,6 @@ def _hash_sources(
                     is_live(data_source_of(source)),
                 )
     return values
-
-
-class _Trace:
-    """The sources and the loops of some instances."""
-
-    def __init__(
-        self,
-        configuration: Configuration,
-        variables: Variables,
-        started_in: Path,
-        data: DataSources | None,
-    ) -> None:
-        self._configuration = configuration
-        self._definitions = Definitions(configuration, variables)
-        files = Files(configuration, started_in)
-        self._root = Scope(configuration, self._definitions, files, data)
-        self._root_for_new = ScopeOfNewBlock(configuration, self._definitions, files, data)
-        # The block that was traced last.
-        self.block = ""
-        self.reads: set[Source] = set()
-        # The loop of each block and call, by its node and the keys of the calls around it.
-        self.loops: dict[tuple[Node, tuple[object, ...]], Collection] = {}
-        # The modules around each new or deleted block.
-        self.modules: set[str] = set()
-
-    def add(self, address: str, *, is_removed: bool = False, is_new: bool = False) -> None:
-        """Add the sources of an instance, and of the instances of the calls around it."""
-        node, keys = node_of(address), instance_keys(address)
-        self.block = show(node)
-        blocks = [*map(parent, enclosing(node.module)), node]
-        scope = self._root_for_new if is_new else self._root
-        for depth, (block, key) in enumerate(zip(blocks, keys, strict=True)):
-            if block not in self._configuration:
-                return
-            self.reads |= scope.reads_of_key(block, key, is_removed=is_removed)
-            loop = scope.loop(block)
-            if loop and is_new:
-                self.reads |= loop.reads | collection_of(loop, "map").shape
-            if loop and isinstance(loop.content, Collection):
-                self.loops[block, keys[:depth]] = loop.content
-                if is_removed and key not in loop.content.by_key:
-                    return
-            if not is_removed:
-                self.reads |= scope.reads_of_body(block, key)
-            if block.kind == "module":
-                scope = scope.called(block, key)
-                if is_new or node not in self._configuration:
-                    self.modules.add(block.called_module)
-
-    def add_default_tags(
-        self, blocks: Iterable[Node], unbound: Container[str]
-    ) -> dict[str, list[str]]:
-        """Add the sources of the default tags of some blocks, and return `SharedValues.tags`."""
-        prefixes = tuple({f"provider.{block.key.partition('_')[0]}" for block in blocks})
-        tags = defaultdict(set)
-        for provider in self._configuration.root("provider"):
-            if not provider.key.startswith(prefixes):
-                continue
-            self.block = show(provider)
-            found = trace_default_tags(provider, self._definitions, self._root.evaluator)
-            self.reads |= found[None]
-            for tag, sources in found.items():
-                if tag and tag not in unbound:
-                    self.reads |= sources
-                    for source in sources - found[None]:
-                        tags[source.describe()].add(tag)
-        return {label: sorted(names) for label, names in tags.items()}
 
 
 def _condense(reads: set[Source]) -> set[Source]:

@@ -16,6 +16,7 @@ from typing import Any, Final
 
 from pyengine._workflows.notices import Callout, RoutineNotice, as_warning, is_warning
 from pyengine._workflows.planning.reporting import summary
+from pyengine._workflows.planning.reporting.change_records import totals
 from pyengine._workflows.planning.rounds.one_round import CHANGES
 from pyengine._workflows.reporter import RootTable
 from pyengine._workflows.roots.discovering.order import Order
@@ -247,7 +248,7 @@ def _predict(
 def _headline(command: str, outcomes: NamedOutcomes) -> str:
     """Return Terraform's totals for all roots."""
     changes = chain.from_iterable(outcome.changes for outcome in outcomes.values())
-    text = f"{command.capitalize()}: {summary.totals(changes, is_applied=command == 'apply')}"
+    text = f"{command.capitalize()}: {totals(changes, is_applied=command == 'apply')}"
     unfinished = sum(outcome.status.is_unfinished for outcome in outcomes.values())
     failed = sum(outcome.may_have_changed for outcome in outcomes.values())
     if command == "plan" and unfinished:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from pyengine._workflows.notices import as_warning
 from pyengine._workflows.planning.guards.policies import prepare_plan
 from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.reporting.summary import addresses_in
+from pyengine._workflows.planning.reporting.change_records import addresses_in
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.planning.values.exposure import Previewed
 from pyengine._workflows.planning.values.masking import PlanValues, read_values

@@ -18,7 +18,7 @@ from pyengine._workflows.planning.guards.rebuilt import find_rebuilt_outputs
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.preparing.runs import ERRORED
 from pyengine._workflows.planning.preparing.state_client import bookkeeping
-from pyengine._workflows.planning.reporting import summary
+from pyengine._workflows.planning.reporting import change_records
 from pyengine._workflows.planning.rounds.one_round import Round
 from pyengine._workflows.roots.discovering.servers import recorded_path
 from pyengine._workflows.roots.outcome import RootOutcome, Status
@@ -107,9 +107,9 @@ def conclude_failure(
 
 def outcome_of(module: RootModule, last: Round, kind: str, links: list[Link]) -> RootOutcome:
     """Describe a plan, whose `kind` is "full", "partial" or "preview". This stores nothing."""
-    changes = summary.records_of(last.plan)
+    changes = change_records.records_of(last.plan)
     status = Status.CHANGED if last.has_changes else Status.UNCHANGED
-    outcome = RootOutcome(status, summary.describe(changes), kind, changes)
+    outcome = RootOutcome(status, change_records.describe(changes), kind, changes)
     outcome.has_outdated_settings = bool(last.outdated)
     outcome.outputs = changed_outputs(module, last)
     outcome.rebuilt_outputs = find_rebuilt_outputs(module, last.plan)
