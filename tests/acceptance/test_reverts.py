@@ -281,6 +281,18 @@ def test_no_stop_without_a_history(team, alice):
 
 
 @pytest.mark.costly
+def test_skip_reverts_outside_git_names_a_way_on(team, alice):
+    alice.edit("web.tf", "old-web", "alice-web")
+    alice.shell("rm -rf .git")
+    printed = alice.kl(f"{APPLY} -skip-reverts", 1)
+    assert "kl: stopped: -skip-reverts needs git" in printed
+    assert "or omit -skip-reverts" in printed
+    alice.kl(APPLY)
+    assert team.has("alice-web")
+    assert "No changes" in alice.terraform("plan")
+
+
+@pytest.mark.costly
 def test_edits_that_could_not_be_recorded_only_warn(alice, bob):
     alice.shell("git remote rename origin elsewhere")
     alice.commit("web.tf", "old-web", "alice-web")
