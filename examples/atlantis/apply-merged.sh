@@ -39,17 +39,34 @@ fail_with_log() {
     exit 1
 }
 
-list_resource_changes() {
+# The result is empty only if the plan changes no resource. A full plan also updates a deployer's tag
+# on every object, so updates of only default tags are listed only if nothing else changes.
+list_changes() {
     "${KL_IAC_BIN:-terraform}" show -json "$scratch/plan" | jq -r '
-        .resource_changes[]?
-        | select(.mode == "managed")
+        def untagged: del(.tags_all, .terraform_labels, .effective_labels);
+        def is_retag: .before != .after and (.before | untagged) == (.after | untagged);
+        [
+            .resource_changes[]?
+            | select(.mode == "managed")
+            | .actions = [
+                (select(.previous_address) | "move"),
+                (select(.change.importing) | "import"),
+                (.change.actions[] | select(. != "no-op"))
+              ]
+            | select(.actions != [])
+        ] as $resources
+        | [$resources[] | select(.actions != ["update"] or (.change | is_retag | not))] as $edits
         | [
-            (select(.previous_address) | "move"),
-            (select(.change.importing) | "import"),
-            (.change.actions[] | select(. != "no-op"))
-          ] as $actions
-        | select($actions != [])
-        | "  \(.address): \($actions | join(", "))"'
+            .output_changes // {}
+            | to_entries[]
+            | {address: "output.\(.key)", actions: .value.actions}
+            | select(.actions != ["no-op"])
+        ] as $outputs
+        | if $resources == [] or $edits != [] then $edits
+          elif $outputs != [] then $outputs
+          else $resources end
+        | .[]
+        | "  \(.address): \(.actions | join(", "))"'
 }
 
 # The value of a -var may be a secret, so the printed command takes it from the environment.
@@ -83,10 +100,10 @@ fi
 
 # The first plan has shown any error of the configuration. This one's text may have the values of -var.
 plan "$@" -out="$scratch/plan" >/dev/null 2>"$scratch/log" || fail_with_log
-changes=$(list_resource_changes)
+changes=$(list_changes)
 if [ -n "$changes" ]; then
     cat >&2 <<END
-The default branch would change these resources, so nothing was applied:
+The default branch would change resources, so nothing was applied. Its changes include:
 $changes
 If an object was only renamed or imported, use kl state mv or kl state rm instead of deleting it.
 To review and apply the changes, run: kl apply ${scope[*]}$(print_arguments "$@")

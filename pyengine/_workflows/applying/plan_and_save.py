@@ -5,6 +5,7 @@ from pathlib import Path
 from pyengine._workflows.applying import saved_plan
 from pyengine._workflows.applying.variable_files import with_lasting_files
 from pyengine._workflows.notices import as_warning
+from pyengine._workflows.planning.concurrency.retags import has_only_unbound_retags
 from pyengine._workflows.planning.entry import NewPlan, Planned, plan_request
 from pyengine._workflows.planning.guards.judging import judge
 from pyengine._workflows.planning.guards.verdict import RULES, STOPS, Entrance, Objection, Verdict
@@ -63,7 +64,15 @@ def plan_and_save(
         root.reporter.notice(_predict(warning))
     if out:
         _save(root, planned, planner.fallback, request, out)
-    return CHANGES if planned.last.has_changes or planned.has_pending_outputs else 0
+    return CHANGES if _has_work(root, request, planned) else 0
+
+
+def _has_work(root: RootModule, request: Request, planned: Planned) -> bool:
+    if planned.has_pending_outputs:
+        return True
+    if request.skip_reverts and has_only_unbound_retags(root, planned.last.plan):
+        return False
+    return planned.last.has_changes
 
 
 def _predict(warning: Objection) -> str:

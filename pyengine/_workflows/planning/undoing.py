@@ -74,7 +74,7 @@ def conclude_skipping(
         if not request.changed:
             left_out += find_open_runs(root, variables)
         stop = find_difference(root, left_out, last.plan, hashes()) if left_out else None
-    notices = skip_report.notices(root, skipped) + warn_of_reverts(reverts)
+    notices = skip_report.notices(root, skipped, last.plan) + warn_of_reverts(reverts)
     notices += advise_unbinding(root, stop.tags if stop else ())
     causes = stop.causes if stop else skip_report.find_unconfirmed(skipped)
     notices += skip_report.ways_out(root, request, skipped, causes, last.plan.changes)

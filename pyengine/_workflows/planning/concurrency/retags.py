@@ -19,6 +19,7 @@ from typing import Final
 
 import msgpack
 
+from pyengine._workflows.configuration.addresses import is_root_output
 from pyengine._workflows.planning.concurrency.unknown_arguments import find_unknown_arguments
 from pyengine._workflows.planning.preparing.root_module import RootModule
 from pyengine._workflows.planning.values.default_tags import find_retagged_keys
@@ -41,6 +42,14 @@ def is_unbound_retag(root: RootModule, change: PlannedChange) -> bool:
     unbound = list_unbound_tags(root)
     tags = find_changed_tags(change) if unbound else set()
     return tags.issubset(unbound) and _changes_only(root, change, tags)
+
+
+def has_only_unbound_retags(root: RootModule, plan: Plan) -> bool:
+    """Return whether a plan has changes, and all of them are nobody's work."""
+    changes = [each for each in plan.changes if each.is_managed or is_root_output(each.node)]
+    if not changes or plan.invocations:
+        return False
+    return all(is_unbound_retag(root, change) for change in changes)
 
 
 def find_retags(root: RootModule, plan: Plan) -> dict[str, list[str]]:
