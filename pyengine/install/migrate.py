@@ -208,9 +208,29 @@ async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
         "update kl_internal.drift set plan_verdict = null, plan_inputs = null"
         " where open_state is not null and kind = 'computed' and plan_verdict is not null"
     )
-    await conn.execute(
-        "select kl_internal.invalidate_states(array(select s.id from kl_internal.states as s))"
-    )
+    await _discard_query_cache(conn)
+
+
+async def _discard_query_cache(conn: db.Connection) -> None:
+    """Empty the query cache if no other session is using it, and queue all states for the filler.
+
+    TRUNCATE also empties a table for older snapshots, such as that of a query which is waiting for
+    this installation. That query must see that the cache is stale, or it would find no objects.
+    Only COPY FREEZE writes rows that older snapshots see.
+    """
+    cursor = await conn.execute("select state.id from kl_internal.states as state")
+    state_ids = [state_id for (state_id,) in await cursor.fetchall()]
+    if not await db.fetch_value(conn, "select kl_internal.truncate_cache()"):
+        await conn.execute("select kl_internal.invalidate_states(%s)", (state_ids,))
+        return
+    async with cursor.copy("copy kl_internal.cache_backlog (state_id) from stdin (freeze)") as copy:
+        for state_id in state_ids:
+            await copy.write_row((state_id,))
+    async with cursor.copy(
+        "copy kl_internal.change_backlog (state_id, versions) from stdin (freeze)"
+    ) as copy:
+        for state_id in state_ids:
+            await copy.write_row((state_id, "{[1,)}"))
 
 
 async def _upgrade_history(conn: db.Connection, applied: tuple[str, ...]) -> None:

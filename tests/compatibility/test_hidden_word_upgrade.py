@@ -45,8 +45,8 @@ def test_stored_words_are_hidden_at_once(newest_cluster, old_database, tmp_path)
         assert WORDS[1] in filled_caches(database)
 
         asyncio.run(install.migrate(database.conninfo("postgres")))
-        with database.connect("postgres") as conn:  # the upgrade leaves the work to the server
-            assert WORDS[1] in conn.execute(_CACHES).fetchone()[0]
+        with database.connect("postgres") as conn:
+            assert WORDS[1] not in conn.execute(_CACHES).fetchone()[0]
         assert leaking_queries(database) == []
         caches = filled_caches(database)
         assert WORDS[1] not in caches

@@ -31,6 +31,7 @@ def _release(*texts: str) -> SqlTree:
     functions = {file: text for file, text in ours.functions.items() if file.count("/") == 1}
     texts += (  # migrate calls these
         _function("kl_internal.invalidate_states(p uuid[])", "int", "0"),
+        _function("kl_internal.truncate_cache()", "boolean", "false"),
         _function("kl_internal.mask_stored_listings()", "int", "0"),
         _function("kl_internal.add_shapes(p text, p_is_imported boolean)", "int", "0"),
     )
