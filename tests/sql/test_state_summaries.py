@@ -96,6 +96,19 @@ def test_scrub_and_prune_leave_no_copy(root, removal):
 
 
 @pytest.mark.variant
+@pytest.mark.parametrize("count", [1, 250], ids=["cached at once", "left in the backlog"])
+def test_a_prune_right_after_a_write_leaves_no_copy(database, root, count):
+    added = resource("many", *(instance(index_key=no) for no in range(count)))
+    put(database, "app", state(2, added, queue("b", OTHER_ACCOUNT)))
+    root.execute("select kl.prune_state('app', '0s', p_apply => true)")
+    for (table,) in rows(root, "select name from kl_internal.state_tables"):
+        search = f"select t::text from kl_internal.{table} as t where t::text ~ %s"
+        assert rows(root, search, f"treetop|{ACCOUNT}") == []
+    assert settled(root) == ([], [])
+    assert rows(root, _STORED) == [(OTHER_ACCOUNT,)]
+
+
+@pytest.mark.variant
 @pytest.mark.parametrize("table", ["location_cache", "name_link_cache"])
 def test_verify_finds_a_wrong_summary_and_its_advice_repairs_it(root, table):
     expected = shown(root)

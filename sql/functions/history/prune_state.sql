@@ -219,6 +219,7 @@ begin
         perform kl_internal.drop_changes(
             p_state_id, kl_internal.touched_by_prune(p_state_id, p_first_no, p_objects)
         );
+        perform kl_internal.drop_stale_copies(p_state_id, p_objects);
     end if;
     delete from kl_internal.drift as d
     where d.state_id = p_state_id
@@ -276,6 +277,31 @@ as $$
     )
     from kl_internal.states as state
     where state.id = p_state_id;
+$$;
+
+-- Delete what the caches of current objects still have of p_objects, because no filler has run
+-- since the write that ended them. That includes an outdated summary, which a deleted or encrypted
+-- state would keep for good. The state stays queued. The caller holds the filler's lock.
+create or replace function kl_internal.drop_stale_copies(p_state_id uuid, p_objects bigint[])
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if not exists (
+        select from kl_internal.cache_backlog as batch where batch.state_id = p_state_id
+        union all
+        select from kl_internal.summary_backlog as queued where queued.state_id = p_state_id
+    ) then
+        return;
+    end if;
+    delete from kl_internal.resource_cache as cached
+    where cached.state_id = p_state_id and cached.id = any (p_objects);
+    delete from kl_internal.identifier_cache as cached
+    where cached.state_id = p_state_id and cached.id = any (p_objects);
+    delete from kl_internal.location_cache as stored where stored.state_id = p_state_id;
+    delete from kl_internal.name_link_cache as stored where stored.state_id = p_state_id;
+end;
 $$;
 
 -- Flag the versions p_versions as pruned, and delete the contents that are not objects.
