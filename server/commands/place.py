@@ -26,7 +26,9 @@ _FIND: Final = """
     select
         e.id, e.public_id, e.database, e.is_guest,
         exists (select from kl_internal.placed_environments as p where p.id = e.id) as is_connected,
-        json_build_object('environment', e, 'workspace', w)::text as rows,
+        json_build_object('environment', e, 'workspace', w, 'exemptions', array(
+            select exempt from kl_internal.exempt_attributes as exempt
+        ))::text as rows,
         row('kl_analyst', '{state:read}', array[e.id], null, null, null)
             ::kl_internal.access_grant::text as caller
     from kl_internal.environments as e

@@ -108,8 +108,8 @@ $$;
 
 -- Prepare this database to receive an environment from the main database, which keeps the tokens.
 -- Delete the leftovers of an earlier attempt and this database's own environments, and insert the
--- environment with is_guest set. p_rows is {"environment": ROW, "workspace": ROW}, from the tables
--- environments and workspaces.
+-- environment with is_guest set. p_rows is {"environment": ROW, "workspace": ROW, "exemptions":
+-- [ROW]}, from the tables environments, workspaces and exempt_attributes.
 create or replace function kl_internal.receive_environment(p_rows json)
 returns void
 language plpgsql volatile
@@ -124,13 +124,21 @@ begin
     delete from kl_internal.environments as e where not e.is_guest or e.id = v_environment.id;
     delete from kl_internal.workspaces as w
     where not exists (select from kl_internal.environments as e where e.workspace_id = w.id);
+    -- Exemptions cover a whole database, so a move must not change those of other guests.
+    if not exists (select from kl_internal.environments as guest) then
+        delete from kl_internal.exempt_attributes;
+        insert into kl_internal.exempt_attributes
+        select exempt.*
+        from json_populate_recordset(null::kl_internal.exempt_attributes, p_rows -> 'exemptions')
+            as exempt;
+    end if;
     v_environment.is_guest := true;
     perform kl_internal.insert_environment(v_environment, p_rows -> 'workspace', 'the target');
 end;
 $$;
 
 -- Return the rows of an environment that a main database has placed in this one, in the form of
--- receive_environment. Null if there is none with these names or IDs.
+-- receive_environment, without exemptions. Null if there is none with these names or IDs.
 create or replace function kl_internal.guest_rows(p_environment text)
 returns json
 language sql stable
