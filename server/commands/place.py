@@ -56,8 +56,14 @@ _SCHEMAS: Final = """
         select json_object_agg(r.type, r.schema)::text
         from kl_internal.resource_schemas as r
         where r.source = p.source and r.hash = p.hash
-    ), p.version
+    ), p.version, p.fetched_at
     from kl_internal.provider_schemas as p
+    order by p.fetched_at
+"""
+# Drift and diffs use the newest schema, so one that this transaction has added keeps its date.
+_KEEP_DATE: Final = """
+    update kl_internal.provider_schemas set fetched_at = %s
+    where source = %s and hash = %s and fetched_at = now()
 """
 _IMPORTED_TYPES: Final = """
     select coalesce(jsonb_agg(known), '[]')::text
@@ -279,7 +285,7 @@ async def _copy(source: db.Connection, target: db.Connection, environment_id: UU
                 async for block in rows:
                     await copied.write(block)
         schemas = await source.execute(_SCHEMAS)
-        for name, digest, provider, resources, version in await schemas.fetchall():
+        for name, digest, provider, resources, version, date in await schemas.fetchall():
             await db.call(
                 target,
                 "cache_provider_schema",
@@ -289,6 +295,7 @@ async def _copy(source: db.Connection, target: db.Connection, environment_id: UU
                 resources=resources,
                 version=version,
             )
+            await target.execute(_KEEP_DATE, (date, name, digest))
         imported = await db.fetch_value(source, _IMPORTED_TYPES)
         await target.execute("select kl_internal.add_shapes(%s, true)", (imported,))
     problems = await target.execute(

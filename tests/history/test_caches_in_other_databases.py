@@ -1,10 +1,13 @@
 """Stored summaries and masked history give the same results, whichever database has a state."""
 
+import json
+
 import pytest
 
-from tests.support.documents import state
+from tests.support.documents import instance, state
 from tests.support.placing import move_environment
 from tests.support.references import fill, make, rows
+from tests.support.refreshing import SOURCE, thing, widget
 from tests.support.service import running_server
 from tests.support.writing import put
 
@@ -130,3 +133,23 @@ def test_only_the_first_environment_of_a_database_brings_the_exemptions(main):
             there.execute(exempt, (False,))
         move_environment(main, "acme/second", away)
         assert releases(main) == {"first": "(sensitive value)", "second": "(sensitive value)"}
+
+
+@pytest.mark.costly
+def test_diffs_follow_the_newest_schema_after_a_move(main):
+    far = create_environment(main, "far")
+    for serial, tags in ((2, ["ash", "elm"]), (3, ["ash", "oak"])):
+        put(main, far, state(serial, widget("a", instance(thing("a", tags=tags)))))
+    diff = "select changes from kl.resource_changes where version_no = 3"
+    with main.cluster.empty_database() as away, main.connect("postgres") as here:
+        diffs = []
+        for digest, kind in (("h1:a", "list"), ("h1:b", "set")):
+            block = {"attributes": [{"name": "tags", "type": [kind, "string"]}], "block_types": []}
+            here.execute(
+                "select kl.cache_provider_schema(%s, %s, '{}', %s)",
+                (SOURCE, digest, json.dumps({"widget_thing": {"version": 0, "block": block}})),
+            )
+            diffs.append(rows(here, diff))
+        assert diffs[0] != diffs[1]
+        move_environment(main, "acme/far", away)
+        assert rows(here, diff) == diffs[1]
