@@ -113,3 +113,13 @@ def test_tests_and_atlantis_projects_are_listed(repository):
     write({"atlantis.yaml": "projects:\n- dir: app\n  workspace: prod\n"})
     done = repository.run("switch", ".", "-json")
     assert done.json["scripts"] == ["atlantis.yaml", "app/tests/a.tftest.hcl"]
+
+
+@pytest.mark.variant
+def test_the_tables_of_a_mirror_must_go_first(repository):
+    write({".kl.toml": '[[root]]\ndirectory = "app"\nname = "prod"\n'})
+    assert "has tables for it without addresses" in repository.switch(".", "-dry-run")["app"]
+
+    Path(".kl.toml").unlink()
+    assert repository.switch() == {}
+    assert "address" in tables()["app:prod"]

@@ -313,6 +313,9 @@ class OldRoot:
 
         # The user's tables must have each state that is not empty, and no state of another root.
         addresses = {table.address for table in self.declared}
+        if addresses == {None}:
+            reason = f"{self.declared[0].file} has tables for it without addresses"
+            raise CannotSwitchError(reason, Cause.MIRROR_TABLES)
         if self.declared and not active <= addresses <= set(map(url, self.origins)):
             raise CannotSwitchError(f"{self.declared[0].file} declares it with different addresses")
 

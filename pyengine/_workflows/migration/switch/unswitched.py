@@ -26,6 +26,8 @@ class Cause(StrEnum):
     UNREADABLE = "backend file unreadable"
     # An environment's name does not give one clear value to each placeholder, such as {env}.
     NAME = "name not split"
+    # The [[root]] tables that served the refreshes of a mirror are still there.
+    MIRROR_TABLES = "tables of a mirror"
     GENERATED = "generated file"
     TERRAGRUNT = "Terragrunt"
     WORKSPACE = "terraform.workspace"
@@ -49,6 +51,7 @@ NEXT_STEPS: Final = {
     ),
     Cause.UNREADABLE: "correct, rename or remove the file that is named above, then switch again",
     Cause.NAME: "pass a -name for each form, or list a part's values: -name '{app}-{env:dev|prod}'",
+    Cause.MIRROR_TABLES: "remove those tables, then switch again, with their -var and -var-file",
     Cause.GENERATED: "add -edit-generated, and make the same change in the generator",
     Cause.TERRAGRUNT: "change their remote_state blocks by hand; see docs/start/terragrunt.md",
     Cause.WORKSPACE: "resolve the use or the download that is named above, then switch again",
