@@ -9,8 +9,9 @@ The tree is only read afterwards, and never run. These steps follow PostgreSQL's
 4. Each FROM item gets a unique alias, which qualifies its columns.
 5. A subquery that only filters and selects is merged into its reader: its FROM items take its
    place, and its expressions replace its columns.
+6. A subquery that groups gets a copy of its reader's comparisons of its keys with constants.
 
-A subquery that groups, limits or unites rows stays, because its reader's conditions do not
+A subquery that groups, limits or unites rows stays, because its reader's other conditions do not
 say which rows it depends on. The other modules follow its columns by their names.
 """
 
@@ -20,7 +21,7 @@ from copy import deepcopy
 from typing import Any, Final
 
 from pglast import ast
-from pglast.enums import JoinType
+from pglast.enums import BoolExprType, JoinType
 
 from pyengine._statements.columns import (
     Relations,
@@ -32,7 +33,14 @@ from pyengine._statements.columns import (
     relation_key,
     result_name,
 )
-from pyengine._statements.items import column_name, is_star, qualifier_of
+from pyengine._statements.items import (
+    column_name,
+    comparison,
+    conjuncts,
+    is_star,
+    items_of,
+    qualifier_of,
+)
 from pyengine._statements.shown import is_shown
 from pyengine._statements.tree import (
     Placed,
@@ -76,6 +84,9 @@ class _Flattener:
         for node, parents in _from_the_inside(statement):
             if isinstance(node, ast.RangeSubselect) and _only_selects(node):
                 self._merge(node, parents)
+        for node, parents in list(walk(statement)):
+            if isinstance(node, ast.SelectStmt):
+                self._push_conditions(node, parents)
 
     def _copy(self, node: Any) -> Any:
         self._copied_nodes += sum(1 for _ in walk(node))
@@ -198,6 +209,24 @@ class _Flattener:
                 )
         _replace(parents[-1], subquery, _as_join(query))
 
+    def _push_conditions(self, reader: Any, parents: tuple[Any, ...]) -> None:
+        """Repeat the comparisons of a subquery's grouping keys with constants inside of it."""
+        entries = list(from_items(reader.fromClause))
+        for entry, item in zip(entries, items_of(reader, parents), strict=True):
+            if not isinstance(entry, ast.RangeSubselect) or not _only_groups(entry):
+                continue
+            query: Any = entry.subquery
+            for condition in conjuncts(item.conditions):
+                column = getattr(condition, "lexpr", None)
+                if not column_name(column) or qualifier_of(column) != item.alias:
+                    continue
+                key = self._expression(str(column_name(column)), query)
+                if column_name(key) and qualifier_of(key) and comparison(condition)[1]:
+                    pushed = self._copy(condition)
+                    pushed.lexpr = key
+                    conditions = tuple(conjuncts([query.whereClause, pushed]))
+                    query.whereClause = ast.BoolExpr(BoolExprType.AND_EXPR, conditions)
+
     def _expression(self, name: str, query: Any) -> Any:
         """Return the expression behind a column of a subquery."""
         for target in query.targetList:
@@ -254,6 +283,14 @@ def _only_selects(subquery: Any) -> bool:
     return all(
         function_name(call) in ("jsonb_array_elements", "jsonb_path_query") for call in calls
     )
+
+
+def _only_groups(subquery: Any) -> bool:
+    """Return whether each row of a subquery depends only on the rows of its own group."""
+    query = subquery.subquery
+    has_column_list = getattr(subquery.alias, "colnames", None)
+    is_grouped = query.groupClause or query.distinctClause
+    return bool(is_grouped and not has_column_list and not _chooses_by_order(query))
 
 
 def _has_unresolved_use(subquery: Any, reader: Any) -> bool:

@@ -14,6 +14,7 @@ from pyengine import db
 from pyengine._statements.deciding import find_deciding_reads
 from pyengine._statements.failures import shortened
 from pyengine._statements.parsing import LONGEST_PARSED, read_statement
+from pyengine._statements.periods import find_times, starts_all_history
 from pyengine._statements.reads import Reads, find_reads, only_states
 from pyengine._statements.tree import function_name, walk
 from pyengine.wording import listed
@@ -92,7 +93,10 @@ async def judge_result(
 
     `statement` is the result of `read_statement` for `text`.
     """
-    warnings = await _find_notices(conn, text, _find(find_reads, statement), None)
+    reads = _find(find_reads, statement)
+    if reads and statement and starts_all_history(statement) and (times := find_times(statement)):
+        reads.since = await _earliest(conn, times)
+    warnings = await _find_notices(conn, text, reads, None)
     if not warnings:
         return [], False
     deciding = _find(find_deciding_reads, statement)

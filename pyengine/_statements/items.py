@@ -1,7 +1,7 @@
 """Find the items of a query's FROM clauses, and the constants that its conditions require."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -20,6 +20,12 @@ from pyengine._statements.tree import (
 
 # Functions in FROM that only take apart what their arguments have read.
 UNPACKS: Final = re.compile(r"jsonb?_|unnest$|generate_|regexp_|string_to_")
+_STATE_KEYS: Final = ("state_id", "state_name")
+# In these comparisons, <> and LIKE hold for each constant. With ANY, one would suffice.
+_EACH_CONSTANT: Final = (
+    *(A_Expr_Kind.AEXPR_OP, A_Expr_Kind.AEXPR_LIKE),
+    *(A_Expr_Kind.AEXPR_IN, A_Expr_Kind.AEXPR_OP_ALL),
+)
 
 
 @dataclass
@@ -38,12 +44,41 @@ class Item:
         values = _required_by_all([*self.conditions, *further], self.alias, column)
         return None if values is None or self.is_renamed else sorted(values)
 
+    def tests(self, column: str) -> list[tuple[str, str]]:
+        """Return the operator and the constant of each <> and LIKE that a column must pass."""
+        return [
+            (operator_of(condition), value)
+            for condition in conjuncts(self.conditions)
+            if isinstance(condition, ast.A_Expr)
+            and operator_of(condition) in ("<>", "~~", "!~~")
+            and condition.kind in _EACH_CONSTANT
+            and not self.is_renamed
+            and _is_column(condition.lexpr, self.alias, column)
+            for value in comparison(condition)[1] or ()
+        ]
+
+    def joins_by_state(self, other: "Item") -> bool:
+        """Return whether each row belongs to the same state as a row of another item."""
+        if self.is_renamed or other.is_renamed or not other.source:
+            return False
+        return any(
+            {qualifier_of(condition.lexpr), qualifier_of(condition.rexpr)}
+            == {self.alias, other.alias}
+            for condition in conjuncts(self.conditions)
+            if isinstance(condition, ast.A_Expr)
+            and (condition.kind, operator_of(condition)) == (A_Expr_Kind.AEXPR_OP, "=")
+            and column_name(condition.lexpr) == column_name(condition.rexpr) in _STATE_KEYS
+        )
+
 
 def items_of(query: Any, parents: tuple[Any, ...]) -> list[Item]:  # noqa: ANN401
     tables = set(own_tables((*parents, query)))
     items = [item for entry in query.fromClause or () for item in _flatten(entry, tables)]
+    # Outside of an aggregate, HAVING can name only the columns that all rows of a group share.
+    having = conjuncts([query.havingClause])
+    on_keys = [each for each in having if column_name(getattr(each, "lexpr", None))]
     for item in items:
-        item.conditions.append(query.whereClause)
+        item.conditions += [query.whereClause, *on_keys]
     return items
 
 
@@ -59,7 +94,7 @@ def _flatten(entry: Any, tables: set[str | None]) -> list[Item]:  # noqa: ANN401
             JoinType.JOIN_RIGHT: left,
         }
         for item in limited.get(entry.jointype, []):
-            item.conditions.append(entry.quals)
+            item.conditions += [entry.quals, *_spell_out_using(entry, left, right)]
         return left + right
     if isinstance(entry, ast.RangeTableSample):
         return _flatten(entry.relation, tables)
@@ -73,6 +108,30 @@ def _flatten(entry: Any, tables: set[str | None]) -> list[Item]:  # noqa: ANN401
     if alias := getattr(entry, "alias", None):
         return [Item(alias.aliasname, source, is_renamed=bool(alias.colnames))]
     return [Item(name, source)]
+
+
+def _spell_out_using(join: Any, left: list[Item], right: list[Item]) -> list[ast.A_Expr]:  # noqa: ANN401
+    """Return the comparisons of USING, if it is certain to which items its columns belong."""
+    if len(left) != 1 or len(right) != 1:
+        return []
+    return [
+        ast.A_Expr(
+            kind=A_Expr_Kind.AEXPR_OP,
+            name=(ast.String("="),),
+            lexpr=ast.ColumnRef((ast.String(left[0].alias), name)),
+            rexpr=ast.ColumnRef((ast.String(right[0].alias), name)),
+        )
+        for name in join.usingClause or ()
+    ]
+
+
+def conjuncts(conditions: Sequence[Any]) -> Iterator[Any]:
+    """Yield the conditions, with the operands of each AND in its place."""
+    for condition in filter(None, conditions):
+        if isinstance(condition, ast.BoolExpr) and condition.boolop == BoolExprType.AND_EXPR:
+            yield from conjuncts(condition.args or ())
+        else:
+            yield condition
 
 
 def items_in_reach(qualifier: str | None, parents: tuple[Any, ...]) -> list[Item]:
@@ -90,7 +149,7 @@ def items_in_reach(qualifier: str | None, parents: tuple[Any, ...]) -> list[Item
 
 
 def _required_by_all(conditions: Sequence[Any], alias: str | None, column: str) -> set[str] | None:
-    limits = [_required_by(condition, alias, column) for condition in conditions]
+    limits = [_required_by(condition, alias, column) for condition in conjuncts(conditions)]
     known = [values for values in limits if values is not None]
     return set.intersection(*known) if known else None
 
@@ -98,19 +157,20 @@ def _required_by_all(conditions: Sequence[Any], alias: str | None, column: str) 
 def _required_by(condition: Any, alias: str | None, column: str) -> set[str] | None:  # noqa: ANN401
     """Return the only values of a column for which a condition can be true, or None for any."""
     match condition:
-        case ast.BoolExpr(boolop=BoolExprType.AND_EXPR, args=tuple(parts)):
-            return _required_by_all(parts, alias, column)
         case ast.BoolExpr(boolop=BoolExprType.OR_EXPR, args=tuple(parts)):
-            values = union([_required_by(part, alias, column) for part in parts])
+            values = union([_required_by_all([part], alias, column) for part in parts])
             return None if values is None else set(values)
         case ast.A_Expr(
             kind=A_Expr_Kind.AEXPR_OP | A_Expr_Kind.AEXPR_IN | A_Expr_Kind.AEXPR_OP_ANY
         ) if operator_of(condition) == "=":
             compared, values = comparison(condition)
-            is_column = column_name(compared) == column and qualifier_of(compared) in (None, alias)
-            if is_column and values is not None:
+            if _is_column(compared, alias, column) and values is not None:
                 return set(values)
     return None
+
+
+def _is_column(node: Any, alias: str | None, column: str) -> bool:  # noqa: ANN401
+    return column_name(node) == column and qualifier_of(node) in (None, alias)
 
 
 def comparison(node: Any) -> tuple[Any, list[str] | None]:  # noqa: ANN401

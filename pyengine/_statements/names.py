@@ -66,6 +66,8 @@ class Scan(Struct):
     states: list[str] | None
     # The states at the other end of a reference or a duplicate.
     other_states: list[str] | None = None
+    # Further conditions on the state's name, each as an operator and a constant.
+    state_tests: list[tuple[str, str]] = []
 
 
 class NamedPath(Struct):
@@ -96,13 +98,21 @@ def find_scans(nodes: Sequence[Placed]) -> list[Scan]:
     scans = []
     for node, parents in nodes:
         if isinstance(node, ast.SelectStmt):
-            for item in items_of(node, parents):
-                if item.source:
-                    types, states = item.required("type"), item.required("state_name")
-                    other = _OTHER_STATE_COLUMNS.get(item.source)
-                    other_states = item.required(other) if other else None
-                    scans.append(Scan(item.source, types, states, other_states))
+            items = items_of(node, parents)
+            scans += [_as_scan(item.source, item, items) for item in items if item.source]
     return scans
+
+
+def _as_scan(source: str, item: Item, neighbors: Sequence[Item]) -> Scan:
+    """Return the scan of an item. A join by state adds the other side's limits on states."""
+    scan = Scan(source, item.required("type"), states=None)
+    for limiting in (item, *filter(item.joins_by_state, neighbors)):
+        if scan.states is None:
+            scan.states = limiting.required("state_name")
+        scan.state_tests += limiting.tests("state_name")
+    if other := _OTHER_STATE_COLUMNS.get(source):
+        scan.other_states = item.required(other)
+    return scan
 
 
 def find_outputs(nodes: Sequence[Placed]) -> list[str] | None:

@@ -63,6 +63,8 @@ def find_paths(
         steps += taken
         node = above.pop()
 
+    if isinstance(above[-1], ast.JsonValueExpr) and isinstance(above[-2], ast.JsonFuncExpr):
+        node = above.pop()
     paths = list(_searched_paths(steps, node, above[-1]))
     if not paths:
         is_counted = function_name(above[-1]) == "jsonb_array_length"
@@ -132,9 +134,11 @@ def find_element_paths(
     call = above.pop()
     if not (function_name(call) and call.args and call.args[0] is node):
         return []
+    columns = getattr(above[-1], "coldeflist", None) or ()
     if function_name(call) == "jsonb_to_recordset" and steps:
-        columns = getattr(above[-1], "coldeflist", None) or ()
         return [Path((*steps, 0, column.colname)) for column in columns]
+    if function_name(call) == "jsonb_to_record":
+        return [Path((*steps, column.colname)) for column in columns]
     json_path = str(constant_of(call.args[-1]))
     is_lax = function_name(call) == "jsonb_path_query"
     if is_lax and (plain := _PLAIN_JSON_PATH.fullmatch(json_path)):
@@ -163,14 +167,19 @@ def _descend(
 ) -> tuple[tuple[Step, ...], Any, list[Any]]:
     """Follow the steps around a value. Return them, the last expression, and the nodes above it."""
     above = list(parents)
-    while (taken := _steps_taken(value, above[-1])) or _replaces_only_null(value, above[-1]):
+    while (taken := _steps_taken(value, above[-1])) or _is_value_or_constant(value, above[-1]):
         steps += taken
         value = above.pop()
     return steps, value, above
 
 
-def _replaces_only_null(value: Any, user: Any) -> bool:  # noqa: ANN401
-    """Return whether an expression is coalesce or nullif of a value and a constant."""
+def _is_value_or_constant(value: Any, user: Any) -> bool:  # noqa: ANN401
+    """Return whether coalesce, nullif or CASE returns either a value or a constant."""
+    match user:
+        case ast.CaseWhen():
+            return user.result is value
+        case ast.CaseExpr(args=(branch,)):
+            return branch is value and not isinstance(user.defresult, ast.A_Expr | ast.ColumnRef)
     if isinstance(user, ast.CoalesceExpr):
         first, *others = user.args or ()
         return first is value and all(constant_of(other) is not None for other in others)
@@ -229,6 +238,8 @@ def _searched_paths(steps: tuple[Step, ...], value: Any, user: Any) -> Iterator[
         operator, operand = operator_of(user), user.rexpr
     elif function_name(user).startswith("jsonb_path_") and user.args[1:] and user.args[0] is value:
         operator, operand = "@?", user.args[1]
+    elif isinstance(user, ast.JsonFuncExpr):  # such as json_value
+        operator, operand = "@?", user.pathspec
     else:
         return
     text = constant_of(operand)

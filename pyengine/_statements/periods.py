@@ -15,7 +15,7 @@ from pglast import ast
 from pglast.enums import BoolExprType, BoolTestType, NullTestType, SortByDir
 from pglast.stream import RawStream
 
-from pyengine._statements.items import Item, column_name, items_of, qualifier_of
+from pyengine._statements.items import Item, column_name, conjuncts, items_of, qualifier_of
 from pyengine._statements.tree import (
     Placed,
     constant_of,
@@ -59,6 +59,20 @@ def find_times(statement: ast.Node) -> list[str]:
         elif isinstance(node, ast.NamedArgExpr) and node.name == "p_since" and node.arg:
             times.append(RawStream()(node.arg) if _is_constant(node.arg) else _ALL_TIME)
     return [_ALL_TIME] if _covers_all_time(nodes) else times
+
+
+def starts_all_history(statement: ast.Node) -> bool:
+    """Return whether each use of the history has a constant start.
+
+    With any other limit, the rows that the query looks for may be older than all of its times.
+    """
+    queries = [placed for placed in walk(statement) if isinstance(placed[0], ast.SelectStmt)]
+    return all(
+        any(_sets_start(condition, item) for condition in conjuncts(item.conditions))
+        for query in queries
+        for item in items_of(*query)
+        if item.source in (*_HISTORY, "list_activity", "resource_timeline", "state_history")
+    )
 
 
 def is_or_not(node: Any) -> bool:  # noqa: ANN401 - a node

@@ -61,7 +61,7 @@ class Reads(Struct):
     only_planned_wrappers: bool = False
     # kl.query_notices returns only the warnings that make a result incomplete (deciding.py).
     only_incomplete: bool = False
-    # Then also the SQL of the times about which the query asks (periods.py), and the earliest.
+    # The SQL of the times about which the query asks (periods.py), and the earliest.
     times: list[str] = []
     since: str | None = None
 

@@ -24,6 +24,8 @@ COLUMNS: Final = (
     *("action", "actions", "change", "coverage", "drift_kind", "kind", "lane", "mode"),
     *("run_status", "source", "status", "tags_status"),
 )
+# These have no fixed words, but a fixed form.
+_ADDRESSES: Final = ("module", "provider")
 
 
 class Word(Struct):
@@ -35,12 +37,13 @@ class Word(Struct):
 
 
 def find_words(nodes: Sequence[Placed]) -> list[Word]:
-    """Return the words that a statement compares with one of `COLUMNS`."""
+    """Return the words that a statement compares with one of `COLUMNS` or `_ADDRESSES`."""
     words = []
     for node, parents in nodes:
         column, texts = _compared(node)
         name = column_name(column)
-        if texts and name in COLUMNS and (sources := _sources_of(column, parents, nodes)):
+        is_checked = name in COLUMNS + _ADDRESSES
+        if texts and name and is_checked and (sources := _sources_of(column, parents, nodes)):
             words += [Word(text, name, sources) for text in texts]
     return words
 

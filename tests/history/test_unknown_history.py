@@ -123,7 +123,8 @@ def test_an_object_after_an_encrypted_version_has_an_unknown_age(history):
 @pytest.mark.parametrize(
     ("sql", "is_warned"),
     [
-        ("select from inventory where first_seen_at > now()", True),
+        ("select from inventory where first_seen_at > '2000-01-01'", True),
+        ("select from inventory where first_seen_at > now()", False),
         ("select max(changed_at) from inventory", True),
         ("select min(created_at) from states", True),
         ("select count(*) from state_versions", True),

@@ -23,6 +23,7 @@ def reads_of(sql):
         ("""select properties @> '{"a": {"b": 1}, "c": 2}'::jsonb from inventory""", "a c"),
         ("""select properties @? '$.a[*] ? (@.b like_regex "x$")' from inventory""", "a"),
         ("select jsonb_extract_path_text(properties, 'a', 'b') from inventory", "a"),
+        ("select json_value(properties, '$.a.b') from inventory", "a"),
         ("select r from inventory, jsonb_array_elements(properties -> 'a') as r", "a"),
         ("select t.k from inventory, jsonb_each(properties -> 'a') as t (k, v)", "a"),
         ("with i as (select * from inventory) select properties ->> 'a' from i", "a"),

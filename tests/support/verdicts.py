@@ -17,6 +17,8 @@ DIFFS = (
 REFERENCES = "from resource_references where state_name = 'shop'"
 AMI = "properties ->> 'ami'"
 ID = "properties ->> 'id'"
+KINDS = f"with kinds as (select type as kind, count(*) {SHOP} group by 1)"
+SIZES = "with sizes as (select state_name as stack, count(*) from inventory group by 1)"
 ADDRESS = "properties ->> 'public_ip'"
 IMAGES = f"with images as (select address, {AMI} as ami {SHOP})"
 
@@ -58,6 +60,15 @@ INDIRECT = [
     (
         f"with rules as (select r {GROUPS.replace('inventory', 'inventory' + RULES)})"
         " select count(*) from rules where r ->> 'KEY' = '22'"
+    ),
+    (
+        "select from inventory, jsonb_array_elements(case jsonb_typeof(properties -> 'ingress')"
+        " when 'array' then properties -> 'ingress' else '[]' end) as r"
+        f" where {MOVED} and r ->> 'KEY' = '22'"
+    ),
+    (
+        "select from inventory, jsonb_to_record(properties -> 'ingress' -> 0) as r (KEY int)"
+        f" where {MOVED} and KEY = 22"
     ),
 ]
 
@@ -164,8 +175,31 @@ WRONG = [
     f"select {DIFFS} and (diff ->> 'path' = 'id' or diff ->> 'new' = 'treetop')",
     f"""select {DIFFS} and changes @> '[{{"path": "public_ipp"}}]'""",
     "select from diff_versions('shop') where changes -> 0 ->> 'new' = 'treetop'",
+    f"select address {SHOP} and provider = 'aws'",
+    f"select address {SHOP} and module = 'network'",
+    f"{KINDS} select from kinds where kind = 'aws_instanse'",
+    f"{SIZES} select from sizes where stack = 'shopp'",
+    f"{SIZES} select from sizes where stack = 'vault'",
+    (
+        f"{SIZES} select from (select *, rank() over (order by count) from sizes) as ranked"
+        " where stack = 'shop'"
+    ),
+    "select from inventory group by state_name having state_name = 'shopp'",
+    f"select {HISTORY} group by address having count(*) filter (where created_at > {TOMORROW}) > 0",
+    "select count(*) from inventory where state_name <> 'shop'",
+    "select count(*) from inventory where state_name like 'v%'",
+    "select count(*) from inventory where state_name <> any ('{vault,shop}')",
+    "select count(*) from inventory where state_name <> 'vault' or type = 'aws_vpc'",
+    "select from inventory left join outputs as o using (state_id) where o.name is null",
+    (
+        "select from inventory as i left join states as s"
+        " on s.state_id = i.state_id and s.state_name = 'shop'"
+    ),
+    "select from inventory i, states s where s.state_id <> i.state_id and s.state_name = 'shop'",
 ]
 WARNED = [
+    f"select {HISTORY} and created_at < {TOMORROW} order by created_at desc limit 5",
+    f"select first_seen_at from inventory where {MOVED} and changed_at > {TOMORROW}",
     f"select {ADDRESS} {SHOP}",
     "select state_name from module_calls where source like '%/vpc/aws' or not known",
     f"select * {OLD}",
@@ -188,7 +222,6 @@ WARNED = [
     f"select now() - max(created_at) {VERSIONS}",
     f"select state_name {VERSIONS} group by 1 having max(created_at) < now()",
     f"select distinct on (state_name) actor {VERSIONS} order by state_name, created_at desc",
-    f"with own as (select * {HISTORY}) select count(*) from own where created_at > {TOMORROW}",
     f"select * from (select * {HISTORY}) as own order by created_at desc limit 5",
     f"(select created_at {HISTORY}) union select now() order by created_at desc limit 5",
     (
@@ -197,11 +230,6 @@ WARNED = [
     ),
     f"select address {PERIODS} and valid_to is null",
     f"select address {PERIODS} and (valid_to is null or valid_to > {TOMORROW})",
-    f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
-    f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
-    f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
-    f"select from inventory where {MOVED} and changed_at::date > current_date + 2",
-    f"select from inventory where {MOVED} and now() - first_seen_at < interval '-1 day'",
 ]
 RIGHT = [
     f"select name {OUTPUTS} and name = 'zone' and value::text like '%north%'",
@@ -227,6 +255,25 @@ RIGHT = [
     f"select format('%s -> %s', diff ->> 'old', diff ->> 'new') {DIFFS}",
     f"select address || ': ' || ({AMI}) {SHOP}",
     f"select * from (select address, {AMI} as ami {SHOP} order by ami) as own",
+    f"with own as (select * {HISTORY}) select count(*) from own where created_at > {TOMORROW}",
+    f"select {PERIODS} and tstzrange(valid_from, valid_to) @> {TOMORROW}",
+    f"select address from resource_changes where {MOVED} and created_at > {TOMORROW}",
+    f"select * from inventory where {MOVED} and changed_at < {TOMORROW} order by changed_at",
+    f"select from inventory where {MOVED} and changed_at::date > current_date + 2",
+    f"select from inventory where {MOVED} and now() - first_seen_at < interval '-1 day'",
+    f"select address {SHOP} and provider like '%/aws%' and module <> 'module.network'",
+    f"{KINDS} select from kinds where kind = 'aws_instance'",
+    f"{SIZES} select from sizes where stack = 'shop'",
+    "select from inventory group by state_name having state_name = 'shop'",
+    "select count(*) from inventory where state_name <> 'vault'",
+    "select count(*) from inventory where state_name not in ('vault', 'old')",
+    "select count(*) from inventory where state_name not like 'v%'",
+    "select count(*) from resource_changes where state_name like 'sh%'",
+    "select from inventory join states as s using (state_id) where s.state_name = 'shop'",
+    (
+        "select from states as s left join inventory as i on i.state_id = s.state_id"
+        " where s.state_name like 'sh%'"
+    ),
 ]
 WRONG += [sql.replace("KEY", "toport") for sql in INDIRECT]
 RIGHT += [sql.replace("KEY", "to_port") for sql in INDIRECT]

@@ -30,7 +30,9 @@ declare
 begin
     -- Each element of scans is a FROM item, with the states and types that its conditions allow. If
     -- no item is limited, return null for both.
-    if not p_reads @? '$.scans[*] ? (@.types.type() == "array" || @.states.type() == "array")' then
+    if not p_reads @? '$.scans[*] ? (
+        @.types.type() == "array" || @.states.type() == "array" || @.state_tests.size() > 0
+    )' then
         return;
     end if;
     with scans as (
@@ -39,15 +41,16 @@ begin
             -- Ignore a condition on a state or type column that this view does not have.
             case
                 when source.name = any (v_by_type || v_by_state)
-                    and source.name <> 'type_attributes' then scan.states
+                    and source.name <> 'type_attributes'
+                    then coalesce(scan.states, kl_internal.states_passing(scan.state_tests))
                 when source.name = any (v_of_pairs) and scan.states is not null
                     and scan.other_states is not null then scan.states || scan.other_states
             end as states,
             case when source.name = any (v_by_type) then scan.types end as types
         from jsonb_array_elements_text(p_reads -> 'sources') as source (name)
-        left join jsonb_to_recordset(p_reads -> 'scans')
-            as scan (source text, states text[], types text[], other_states text[])
-            on scan.source = source.name
+        left join jsonb_to_recordset(p_reads -> 'scans') as scan (
+            source text, states text[], types text[], other_states text[], state_tests jsonb
+        ) on scan.source = source.name
         where kl_internal.is_own_source(source.name) and (source.name <> 'states' or p_has_ages)
     )
     select
@@ -66,6 +69,35 @@ begin
     then
         types := null;
     end if;
+end;
+$$;
+
+-- The names of the states, also of deleted ones, that pass all of p_tests, such as
+-- [["~~", "prod/%"], ["<>", "prod/old"]]. Null, which means all states, if there is no test, if no
+-- state passes, or if some states are in other databases.
+create or replace function kl_internal.states_passing(p_tests jsonb)
+returns text[]
+language plpgsql stable
+set search_path = pg_catalog, pg_temp
+as $$
+begin
+    if coalesce(p_tests, '[]') = '[]'
+        or exists (select from kl_internal.placed_environments as placed)
+    then
+        return null;
+    end if;
+    return (
+        select array_agg(state.name)
+        from kl_internal.permitted_states as state
+        where true = all (
+            select case test ->> 0
+                when '<>' then state.name <> test ->> 1
+                when '~~' then state.name like test ->> 1
+                when '!~~' then state.name not like test ->> 1
+            end
+            from jsonb_array_elements(p_tests) as test
+        )
+    );
 end;
 $$;
 

@@ -16,6 +16,21 @@ begin
         on fixed.name = word."column" and fixed.sources && word.sources
     where word.text <> all (fixed.words)
     order by 1;
+
+    -- Nor does provider = 'aws', because these columns hold addresses.
+    return query
+    select distinct format(
+        'the column %s is never %L; its values look like %s', form.name, word.text, form.example
+    )
+    from jsonb_to_recordset(p_reads -> 'words') as word (text text, "column" text, sources text[])
+    join (values
+        ('module', '^module\.', 'module.network'),
+        ('provider', 'provider(\[|\.)', 'provider["registry.terraform.io/hashicorp/aws"]')
+    ) as form (name, pattern, example) on form.name = word."column"
+    where word.text <> '' and word.text !~ form.pattern and word.sources && '{
+        inventory, inventory_at, inventory_history, resources, resources_at, resource_history
+    }'
+    order by 1;
 end;
 $$;
 
