@@ -3,6 +3,7 @@
 import re
 import unicodedata
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import Final, Self
 
 from msgspec import Struct
@@ -145,9 +146,14 @@ def _key(text: str | None) -> int | str | None:
 
 def node_of(address: str, module: str = "") -> Node:
     """Return the node of a valid address, without its instance keys. A module has the key ""."""
-    found = int("[" in address)
-    while found:  # the key in an import block can be any expression
+    found = 1
+    while found and "[" in address:  # the key in an import block can be any expression
         address, found = _INNERMOST_KEY.subn("", address)
+    return _parse_node(address, module)
+
+
+@lru_cache(maxsize=4096)  # a plan asks for the block of each instance several times
+def _parse_node(address: str, module: str) -> Node:
     names = [name for name in "".join(address.split()).split(".") if not name.isdecimal()]
     while len(names) > 1 and names[0] == "module":
         module, names = child(module, names[1]), names[2:]
