@@ -15,6 +15,8 @@ class RoundOptions:
     takes_lock: bool = True
     # The plan only finds the changes, without a refresh. Another one follows.
     is_probe: bool = False
+    # The probe only serves to spare refreshes, so a plan with a refresh may take its place.
+    is_optional: bool = False
     # The addresses for -target that kl has chosen. Without any, Terraform plans all instances.
     targets: Sequence[str] = ()
     # Despite the targets, Terraform evaluates all local values, outputs and validations.

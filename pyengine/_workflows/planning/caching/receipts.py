@@ -170,6 +170,11 @@ class Receipts:
         """Return the blocks or entries that have a valid mark or receipt with these digests."""
         return marks.keys() - self._unmatched(marks, refresh=False).keys()
 
+    def find_reasons(self, digests: Mapping[_Owner, bytes]) -> dict[_Owner, Reason]:
+        """Return the blocks or entries that `find_marked` omits, each with the reason."""
+        unmatched = self._unmatched(digests, refresh=False)
+        return {owner: cause.reason for owner, cause in unmatched.items()}
+
     def mark(self, marks: Iterable[tuple[Node, bytes]], version_no: int) -> None:
         """Store a digest for some blocks, as receipts that hold for any state and allow no skip."""
         receipts = (_describe_mark(node, digest) for node, digest in marks)

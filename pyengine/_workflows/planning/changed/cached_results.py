@@ -46,7 +46,8 @@ class CachedResults:
         self.entries: Entries | None = None
         if not is_special:
             named = [*terraform_flags.values(flags, "-replace"), *request.reviewed]
-            self.entries = Entries(root, receipts, table, named)
+            find_rewritten = Readings(root, receipts).with_edited_text
+            self.entries = Entries(root, receipts, table, named, find_rewritten)
 
     def find_missing(self, outline: Outline) -> dict[Node, PlanCause]:
         """Return the blocks that have no usable receipt, whatever their data sources return."""

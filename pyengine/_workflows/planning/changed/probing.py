@@ -8,6 +8,7 @@ the instances that instances.py has chosen from it.
 | UNDECIDED | The scope gets a large block, or meets a lock        | PROBING |
 | PROBING   | The scope has stopped growing                        | CHOSEN  |
 | PROBING   | The probe has failed                                 | WHOLE   |
+| PROBING   | The edit concerns most objects, so no probe has run  | WHOLE   |
 | CHOSEN    | The plan must wait for a lock                        | PROBING |
 | CHOSEN    | Terraform has planned the real directory, and no cut | WHOLE   |
 """

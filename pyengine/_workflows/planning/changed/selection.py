@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from pyengine._workflows.configuration.addresses import Node, node_of, parse_target
+from pyengine._workflows.configuration.addresses import Node, is_root_output, node_of, parse_target
 from pyengine._workflows.configuration.cut import Cut
 from pyengine._workflows.planning.caching.reasons import PlanCause, Reason
 from pyengine._workflows.planning.changed import downstream
@@ -89,6 +89,17 @@ class Selection:
             )
             if has_large or scope.locked.has_waiting(scope.causes):
                 scope.probing.start()
+
+    def may_skip_probe(self) -> bool:
+        """Return whether a refresh of the scope would be final, and concern no colleague."""
+        scope, request = self.scope, self._request
+        if scope.outline.applying or scope.unexamined or request.reviewed or request.skip_reverts:
+            return False
+        resources = (node for node in scope.causes if node.kind == "resource")
+        dependents = self.root.dependents.reach(resources, through_resources=True)
+        return all(
+            node in scope.causes for node in dependents if node.is_object or is_root_output(node)
+        )
 
     def _cheap_dependents(self, start: Collection[Node]) -> list[Node]:
         """Return the dependents that cost less to plan now than a further round would."""
