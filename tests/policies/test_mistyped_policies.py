@@ -55,6 +55,14 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
     assert "the policy was not stored: the column actions is never 'destroy'" in refusal
 
 
+@pytest.mark.variant
+@pytest.mark.parametrize("view", ["planned_resources", "planned_changes"])
+def test_a_policy_with_a_short_name_for_a_provider_is_not_stored(kld, view):
+    policy = f"select state_name, address, 'no' as message from {view} where provider = 'aws'"
+    refusal = kld("policy", "add", "kept", "-", sql=policy)
+    assert "the policy was not stored: the column provider is never 'aws'" in refusal
+
+
 @pytest.mark.parametrize(
     ("condition", "problem"),
     [

@@ -28,7 +28,8 @@ begin
         ('provider', 'provider(\[|\.)', 'provider["registry.terraform.io/hashicorp/aws"]')
     ) as form (name, pattern, example) on form.name = word."column"
     where word.text <> '' and word.text !~ form.pattern and word.sources && '{
-        inventory, inventory_at, inventory_history, resources, resources_at, resource_history
+        inventory, inventory_at, inventory_history, resources, resources_at, resource_history,
+        planned_resources, planned_changes
     }'
     order by 1;
 end;
