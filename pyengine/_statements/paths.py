@@ -138,7 +138,8 @@ def find_element_paths(
     if function_name(call) == "jsonb_to_recordset" and steps:
         return [Path((*steps, 0, column.colname)) for column in columns]
     if function_name(call) == "jsonb_to_record":
-        return [Path((*steps, column.colname)) for column in columns]
+        # A column may only be shown, or be meant for one of several types.
+        return [Path((*steps, column.colname), is_compared=False) for column in columns]
     json_path = str(constant_of(call.args[-1]))
     is_lax = function_name(call) == "jsonb_path_query"
     if is_lax and (plain := _PLAIN_JSON_PATH.fullmatch(json_path)):
@@ -179,7 +180,7 @@ def _is_value_or_constant(value: Any, user: Any) -> bool:  # noqa: ANN401
         case ast.CaseWhen():
             return user.result is value
         case ast.CaseExpr(args=(branch,)):
-            return branch is value and not isinstance(user.defresult, ast.A_Expr | ast.ColumnRef)
+            return branch is value and isinstance(user.defresult, ast.A_Const | ast.TypeCast | None)
     if isinstance(user, ast.CoalesceExpr):
         first, *others = user.args or ()
         return first is value and all(constant_of(other) is not None for other in others)

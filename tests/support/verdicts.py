@@ -152,6 +152,7 @@ WRONG = [
     f"select name {OUTPUTS} and value::text like '%treetop%'",
     "select from inventory join states as s using (state_id) where s.state_name = 'shopp'",
     f"select value {OUTPUTS} and name = 'zones'",
+    "select from outputs where name = 'zones' and state_name like 'sh%'",
     f"{IMAGES} select address from images where ami = 'treetop'",
     f"{IMAGES} select address from images order by ami limit 1",
     f"{IMAGES} select distinct * from images",
@@ -273,6 +274,16 @@ RIGHT = [
     (
         "select from states as s left join inventory as i on i.state_id = s.state_id"
         " where s.state_name like 'sh%'"
+    ),
+    "select from outputs where name = 'zone' and state_name not in ('shop', 'vault')",
+    (
+        "select r.* from inventory, jsonb_to_record(properties) as r (id text, ingress jsonb)"
+        " where state_name in ('moved', 'opened') and type in ('aws_vpc', 'aws_security_group')"
+    ),
+    (
+        "select from inventory, jsonb_array_elements(case type when 'aws_security_group'"
+        " then properties -> 'ingress' else jsonb_build_array(jsonb_build_object('port', 1)) end)"
+        f" as r where {MOVED} and r ->> 'port' = '22'"
     ),
 ]
 WRONG += [sql.replace("KEY", "toport") for sql in INDIRECT]
