@@ -43,6 +43,8 @@ class Failure:
     reason: str
     # The objects that Terraform's errors name.
     addresses: Sequence[str] = ()
+    # The policies that have stopped the apply.
+    policies: Sequence[str] = ()
 
 
 class Invocation:

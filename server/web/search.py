@@ -38,9 +38,15 @@ _MATCHES: Final = """
         from chosen as c
         order by c.changed_at desc, c.state collate "C", c.path collate "C"
         limit %(rows)s offset %(skip)s
+    ),
+    bypasses as materialized (
+        select e.state_id, (e.detail ->> 'version_no')::bigint as version_no, e.detail
+        from kl.events as e
+        where e.state_id = any (array(select distinct p.state_id from page as p))
+            and e.kind = 'bypass_policy'
     )
     select
-        p.*, d.address is not null as drifted,
+        p.*, d.address is not null as drifted, b.detail -> 'policies' as bypassed_policies,
         (select sum(g.resources)::bigint from groups as g) as total,
         case when row_number() over page_order = 1 then (
             select json_agg(f order by f.place) from facets as f where f.place <= 9
@@ -52,6 +58,7 @@ _MATCHES: Final = """
         where d.state_id = any (array(select distinct p.state_id from page as p))
             and d.drift_kind in ('changed', 'deleted')
     ) as d on d.state_id = p.state_id and d.address = p.address
+    left join bypasses as b on b.state_id = p.state_id and b.version_no = p.version_no
     window page_order as (
         order by p.changed_at desc, p.state collate "C", p.path collate "C"
     )

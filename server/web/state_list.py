@@ -79,7 +79,14 @@ _MATCHES: Final = """
         ) as directories
     from matches as m
 """
+# A write without a lock does not count as an apply, so a bypass may be later than the last apply.
 _STATES: Final = """
+    with bypasses as materialized (
+        select distinct on (e.state_id) e.state_id, e.detail
+        from kl.events as e
+        where e.state_id = any (%(ids)s) and e.kind = 'bypass_policy'
+        order by e.state_id, e.event_id desc
+    )
     select
         s.short_name as name, s.state_id, s.object_count as objects, s.encrypted,
         coalesce(f.last_apply_at, s.updated_at) as at,
@@ -92,9 +99,12 @@ _STATES: Final = """
         (select count(*) from kl.failed_applies as a where a.state_id = s.state_id) > 0 as failed,
         (
             select count(*) from kl.check_results as c where c.state_id = s.state_id and c.failing
-        ) as failing_checks
+        ) as failing_checks,
+        b.detail as bypass
     from kl.states as s
     join kl.freshness as f on f.state_id = s.state_id
+    left join bypasses as b on b.state_id = s.state_id
+        and (b.detail ->> 'version_no')::bigint >= coalesce(f.last_apply_version_no, s.version_no)
     where s.state_id = any (%(ids)s) and f.state_id = any (%(ids)s)
     order by array_position(%(ids)s::uuid[], s.state_id)
 """

@@ -47,6 +47,16 @@ def kinds(backend):
     return [kind for kind, _ in backend.events() if kind.endswith("_policy")]
 
 
+def stopped_runs(backend):
+    """Return the policies of each kl apply that Activity lists as refused."""
+    events = backend.server.call("list_policy_events", prefix=backend.name)
+    return [
+        event["policies"]
+        for event in events
+        if event["kind"] == "refuse_apply" and event["apply_id"]
+    ]
+
+
 def assert_refused(terraform, line):
     done = terraform.attempt(*line.split())
     assert done.exit_code == 1
@@ -71,6 +81,20 @@ def test_terraform_is_refused_before_it_changes_anything(backend, terraform):
     assert (terraform.folder / "created").exists()
     assert_refused(terraform, "destroy -auto-approve")
     assert_clean(backend)
+
+
+@pytest.mark.parametrize("line", ["-auto-approve", "saved", "-recursive -auto-approve"])
+@pytest.mark.usefixtures("enforced")
+def test_an_apply_that_a_violation_stops_is_a_refusal(backend, terraform, line):
+    addresses = [f'{kind}address = "{backend.address}"' for kind in ("", "lock_", "unlock_")]
+    terraform.write("\n".join(['terraform {\nbackend "http" {', *addresses, "}\n}"]), "backend.tf")
+    terraform("init", "-reconfigure")
+    write(terraform, "public")
+    terraform("plan", "-out=saved")
+    run(terraform, "plan", 1)
+    assert stopped_runs(backend) == []
+    run(terraform, f"apply {line}", 1)
+    assert stopped_runs(backend) == [["private"]]
 
 
 @LANES
@@ -218,6 +242,9 @@ def test_an_encrypted_plan_has_passed_no_policy(backend, tmp_path, part):
     assert "cannot read the plan of" in run(terraform, "apply -auto-approve", 1).err
     run(terraform, "apply -auto-approve -ignore-policy private")
     assert kinds(backend) == ["override_policy"]
+    (version,) = backend.server.call("version_author", state=backend.name)
+    events = backend.server.call("list_policy_events", prefix=backend.name)
+    assert [event["author"] for event in events] == [version["author"]] * 2
 
 
 def test_a_slice_is_enforced(backend, folder):
@@ -292,6 +319,7 @@ def test_an_override_in_another_database_needs_an_administrator(newest_cluster, 
             assert "the permission policy:override" in run(terraform, "apply -auto-approve", 1).err
             assert "needs the permission policy:override" in run(terraform, override, 1).err
             assert inputs(backend) == {"logs": "private"}
+            assert stopped_runs(backend) == [["private"]] * 2
             run(administrator, override)
             assert inputs(backend) == {"logs": "public"}
 

@@ -113,7 +113,9 @@ def test_an_override_needs_its_permission(shop, permission):
 
     assert approved.admit(ignored=["names"]).is_success
     assert approved.lock(approved.id) == 200
-    assert events(shop, "override_policy") == [{"policies": ["names"], "apply_id": approved.id}]
+    assert events(shop, "override_policy") == [
+        {"policies": ["names"], "apply_id": approved.id, "author": "ann"}
+    ]
 
 
 @variant
@@ -141,26 +143,23 @@ def test_an_unfinished_run_without_a_lock_covers_only_its_own_writes(shop):
 def test_a_state_without_a_lock_is_stored_and_marked(shop):
     assert bypassed(shop) is None
     assert shop.post(queues(2, a="jobs", b="jobs")).is_success
+    author = shop.server.call("version_author", state=shop.name)[0]["author"]
     assert events(shop, "bypass_policy") == [
-        {"policies": ["names"], "version_no": 2, "operation": None}
+        {"policies": ["names"], "version_no": 2, "operation": None, "author": author}
     ]
     assert bypassed(shop) == ["names"]
     assert page(shop.server, f"/ui/activity?prefix={shop.name}").count("bypassed policies") == 1
 
 
-def test_a_bypass_has_one_author_and_its_mark_on_every_page(shop):
-    guarded = Guarded(shop.server)
-    token = guarded.token("state:read", "state:write", name="deployer")
-    assert guarded.request(token, "POST", shop.path, json=queues(2, a="mail")).is_success
-    name = shop.name
-    marked = [f"activity?prefix={name}", f"resource?state={name}&address=queue.a"]
-    marked += [f"{view}?name={name}" for view in ("state", "history", "changes")]
-    for path in (*marked, f"find?state={name}", f"?prefix={name}"):
-        text = page(shop.server, f"/ui/{path}".replace("/?", "?"))
-        assert "deployer" in text, path
-        assert "token:" not in text, path
-        assert ">unknown<" not in text.replace('<span class="q">unknown<', ""), path
-        assert ("bypassed policies" in text) == (path in marked), path
+@variant
+def test_a_stopped_run_is_one_refusal_by_the_enforced_policies(shop):
+    for invocation, policies in (("a", ["mandatory"]), *[("b", ["mandatory", "names"])] * 2):
+        result = {"result": "stopped", "reason": "no", "info": {"invocation": invocation}}
+        shop.server.call(
+            "record_apply_result", state=shop.name, actor="ann", policies=policies, **result
+        )
+    (event,) = shop.server.call("list_policy_events", prefix=shop.name)
+    assert (event["kind"], event["author"], event["policies"]) == ("refuse_apply", "ann", ["names"])
 
 
 @variant

@@ -99,6 +99,7 @@ def record(
         info=info,
         failed_addresses=failure.addresses or None,
         git_commit=commit,
+        policies=failure.policies or None,
     )
     return reason
 

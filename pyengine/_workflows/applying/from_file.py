@@ -143,7 +143,7 @@ def _judge_and_apply(
         if manifest and refusal.guard is Guard.REVERT:
             _report_ways_out(root, plan, manifest, reverts)
         guard_notices.report_refusal(root, refusal)
-        return Failure(STOPPED, refusal.reason)
+        return Failure(STOPPED, refusal.reason, policies=verdict.blocking_policies)
 
     manifest = _complete_manifest(root, path, plan, manifest)
     # Only the plan has shown that the relay can serve its provider blocks. `show` configures none.

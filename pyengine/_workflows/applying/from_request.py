@@ -134,7 +134,8 @@ def _attempt(
     verdict = judge(case_of(planned))
     report_warnings(root, verdict)
     if refusal := verdict.refusal:
-        return abort(Attempt(planned, Failure(STOPPED, refusal.reason), refusal))
+        failure = Failure(STOPPED, refusal.reason, policies=verdict.blocking_policies)
+        return abort(Attempt(planned, failure, refusal))
     if must_apply and not _is_approved(root, request, planned, verdict):
         root.reporter.notice(NOTHING_APPLIED)
         return abort(Attempt(planned, Failure(NOT_RUN, "the plan was not approved")))

@@ -114,12 +114,12 @@ class PolicyLock:
         except KilolockError as exc:
             if exc.code != "forbidden":
                 raise
-            return self._stop(exc.message)
+            return self._stop(exc.message, [name for name in self._enforced if name not in passed])
         return None
 
-    def _stop(self, reason: str) -> Failure:
+    def _stop(self, reason: str, policies: Sequence[str] = ()) -> Failure:
         self.root.reporter.notice(reason)
-        return Failure(STOPPED, reason)
+        return Failure(STOPPED, reason, policies=policies)
 
     def _take(self, flags: Sequence[str], turns: Turns | None) -> Failure | None:
         """Wait for the lock as long as Terraform would. Return None if that succeeds."""
@@ -149,7 +149,7 @@ class PolicyLock:
             return None
         for notice in [_CHECKED_AGAIN, *report.lines()]:
             root.reporter.notice(notice)
-        return self._stop(report.refusal)
+        return self._stop(report.refusal, report.blocking_names)
 
 
 def _read_timeout(flags: Sequence[str]) -> int:

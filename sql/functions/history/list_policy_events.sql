@@ -34,14 +34,16 @@ begin
         join kl_internal.named_environments as environment on environment.id = place.environment_id
     )
     select
-        event.state_id, event.short_name, event.occurred_at, event.kind, event.actor,
+        event.state_id, event.short_name, event.occurred_at, event.kind, named.author,
         array(select jsonb_array_elements_text(event.detail -> 'policies')),
         (event.detail ->> 'apply_id')::uuid
     from kl.events as event
+    -- Earlier releases recorded only the actor.
+    cross join lateral coalesce(event.detail ->> 'author', event.actor) as named (author)
     where event.kind in ('refuse_apply', 'override_policy')
         and event.occurred_at >= coalesce(p_since, '-infinity')
         and event.occurred_at < coalesce(p_until, 'infinity')
-        and event.actor = coalesce(p_author, event.actor)
+        and named.author = coalesce(p_author, named.author)
         and exists (
             select
             from searched
@@ -56,7 +58,8 @@ $$;
 comment on function kl.list_policy_events(text, text, timestamptz, timestamptz, integer) is
 'List the latest applies that an enforced policy refused, or that overrode one, newest first.
 
-kind: refuse_apply or override_policy. apply_id: the overriding run in kl.apply_runs. The arguments
-are those of kl.list_activity. A kl apply that a violation stopped is in kl.apply_runs instead.
+kind: refuse_apply or override_policy. author: as in kl.activity. apply_id: the run in kl.apply_runs
+that overrode the policies, or whose plan has not passed them. It is null if the server refused an
+apply that kl had not checked. The arguments are those of kl.list_activity.
 Raises: KL001, KL101, KL102.
 Tags: analysts, report.';

@@ -8,6 +8,8 @@
 -- 3. A state that arrives in another way is stored, because the cloud may have changed already. An
 --    event records that it has bypassed the policies.
 --
+-- A refusal is an event, too, also if kl has stopped its own run (plans/record_apply_result.sql).
+--
 -- The server believes kl's report, and the Operation in Terraform's lock. So the rule stops
 -- accidents, and not a client that lies.
 
@@ -33,6 +35,7 @@ declare
     v_unchecked  constant text[] := array(
         select unnest(v_enforced) except select unnest(p_passed || p_ignored) order by 1
     );
+    v_actor      text;
 begin
     if v_unchecked <> '{}' then
         raise exception using
@@ -57,11 +60,13 @@ begin
     update kl_internal.apply_runs as run
     set admitted_by = v_enforced
     where run.state_id = v_state.id and run.id = p_apply_id and run.slice = p_slice
-        and run.awaits_finish and run.principal = (kl_internal.caller()).principal;
+        and run.awaits_finish and run.principal = (kl_internal.caller()).principal
+    returning run.actor into v_actor;
     if found and v_overridden <> '{}' then
-        perform kl_internal.record_event(v_state.id, 'override_policy', json_build_object(
-            'policies', v_overridden, 'apply_id', p_apply_id
-        ));
+        perform kl_internal.record_policy_event(
+            v_state.id, 'override_policy', v_actor,
+            jsonb_build_object('policies', v_overridden, 'apply_id', p_apply_id)
+        );
     end if;
 end;
 $$;
@@ -101,11 +106,11 @@ begin
         where event.state_id = p_state.id and event.kind = 'refuse_apply'
             and md5(event.detail #>> '{lock,ID}') = md5(v_id)
     ) then
-        perform set_config('kl.actor', p_info ->> 'Who', true)
-        where coalesce(current_setting('kl.actor', true), '') = '';
-        perform kl_internal.record_event(p_state.id, 'refuse_apply', json_build_object(
-            'policies', v_enforced, 'lock', p_info, 'slice', p_slice
-        ));
+        perform kl_internal.record_policy_event(
+            p_state.id, 'refuse_apply',
+            coalesce(nullif(current_setting('kl.actor', true), ''), p_info ->> 'Who'),
+            jsonb_build_object('policies', v_enforced, 'lock', p_info, 'slice', p_slice)
+        );
     end if;
     return format(
         '%s must check every apply, and this one is unchecked; run: kl apply (with the same'
@@ -150,11 +155,73 @@ begin
     if v_enforced <> '{}'
         and not kl_internal.is_admitted(p_version.state_id, p_version.run_id, v_enforced)
     then
-        perform kl_internal.record_event(p_version.state_id, 'bypass_policy', json_build_object(
-            'policies', v_enforced, 'version_no', p_version.version_no,
-            'operation', p_version.operation
-        ));
+        perform kl_internal.record_policy_event(
+            p_version.state_id, 'bypass_policy', p_version.actor,
+            jsonb_build_object(
+                'policies', v_enforced, 'version_no', p_version.version_no,
+                'operation', p_version.operation
+            )
+        );
     end if;
+end;
+$$;
+
+-- Record a refusal if the plan of the caller's run has not passed an enforced one of p_policies.
+create or replace function kl_internal.record_stopped_run(
+    p_state    kl_internal.states,
+    p_run      kl_internal.apply_runs,
+    p_policies text[]
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_enforced constant text[] := array(
+        select unnest(kl_internal.enforced_policies(p_state.environment_id))
+        intersect
+        select unnest(p_policies)
+        order by 1
+    );
+begin
+    if v_enforced <> '{}' and not exists (
+        select
+        from kl_internal.events as event
+        where event.state_id = p_state.id and event.kind = 'refuse_apply'
+            and event.detail ->> 'apply_id' = p_run.id::text
+    ) then
+        perform kl_internal.record_policy_event(
+            p_state.id, 'refuse_apply', p_run.actor,
+            jsonb_build_object('policies', v_enforced, 'apply_id', p_run.id)
+        );
+    end if;
+end;
+$$;
+
+-- Record an event under the names that a version of the same apply has. p_actor is the name that
+-- the client gave for the apply. An event does not keep the caller's identity, so its detail gets
+-- the author.
+create or replace function kl_internal.record_policy_event(
+    p_state_id uuid,
+    p_kind     text,
+    p_actor    text,
+    p_detail   jsonb
+)
+returns void
+language plpgsql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_author text;
+begin
+    perform set_config('kl.actor', p_actor, true);
+    v_author := kl_internal.author_name(
+        p_imported => false, p_identity => (kl_internal.caller()).identity,
+        p_actor => kl_internal.actor()
+    );
+    perform kl_internal.record_event(
+        p_state_id, p_kind, to_json(p_detail || jsonb_build_object('author', v_author))
+    );
 end;
 $$;
 

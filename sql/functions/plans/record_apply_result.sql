@@ -6,7 +6,8 @@ create or replace function kl.record_apply_result(
     p_info             jsonb,
     p_slice            text default '',
     p_failed_addresses text[] default null,
-    p_git_commit       text default null
+    p_git_commit       text default null,
+    p_policies         text[] default null
 )
 returns text
 language plpgsql volatile security definer
@@ -59,28 +60,34 @@ begin
             'aborted', p_info || v_outcome,
             v_reason, p_git_commit, now(), now(),
             kl_internal.person_of((kl_internal.caller()).identity)
-        );
-        return v_reason;
+        )
+        returning * into v_run;
+    else
+        -- Prefer the run's stored error to p_reason if p_result is 'failed' and the run either
+        -- failed or has taken a lock, as when kl abort ended it while Terraform ran. The stored
+        -- error is more specific.
+        if p_result = 'failed' and (v_run.status = 'failed' or v_run.lock_id is not null) then
+            v_reason := coalesce(v_run.error_summary, v_reason);
+        end if;
+        update kl_internal.apply_runs as run
+        set info = run.info || v_outcome, error_summary = v_reason
+        where run.state_id = v_state.id and run.id = v_run.id;
     end if;
-
-    -- Prefer the run's stored error to p_reason if p_result is 'failed' and the run either failed
-    -- or has taken a lock, as when kl abort ended it while Terraform ran. The stored error is more
-    -- specific.
-    if p_result = 'failed' and (v_run.status = 'failed' or v_run.lock_id is not null) then
-        v_reason := coalesce(v_run.error_summary, v_reason);
+    if p_policies <> '{}' then
+        perform kl_internal.record_stopped_run(v_state, v_run, p_policies);
     end if;
-    update kl_internal.apply_runs as run
-    set info = run.info || v_outcome, error_summary = v_reason
-    where run.state_id = v_state.id and run.id = v_run.id;
     return v_reason;
 end;
 $$;
 
-comment on function kl.record_apply_result(text, text, text, text, jsonb, text, text[], text) is
+comment on function kl.record_apply_result(
+    text, text, text, text, jsonb, text, text[], text, text[]
+) is
 'Record why kl apply did not finish a root module, and return the stored reason.
 
 p_result is failed, stopped, not run or incomplete. It is stored in the caller''s latest run that
 has the "invocation" and the "root" of p_info, which identify the kl command and the root module. If
 there is no such run, a finished run with the status aborted is created. The call is idempotent.
+p_policies: the policies that have stopped the run. If one is enforced, that is an event.
 Locks: state row. Raises: KL001, KL101, KL102, KL206, KL309.
 Tags: private.';

@@ -40,8 +40,8 @@ class RootApply:
         if attempt.error:
             raise attempt.error
         planned, failure = attempt.planned, attempt.failure
-        # The main process records every failure from its outcome, which lacks the addresses.
-        if failure and failure.addresses:
+        # The main process records every failure from its outcome, which lacks these details.
+        if failure and (failure.addresses or failure.policies):
             record_in(module, failure)
         if planned is None:
             return conclude_failure(task, module, "the plan failed")
