@@ -1,5 +1,6 @@
 """Commands name a state of another environment so that the name leads back to that state."""
 
+import csv
 import json
 import shlex
 
@@ -8,6 +9,7 @@ import pytest
 from tests.support.documents import lock_info, resource, state
 from tests.support.findings import Team, aws
 from tests.support.guarded import Guarded
+from tests.support.old_states import block
 from tests.support.service import running_server
 
 pytestmark = pytest.mark.variant
@@ -56,6 +58,23 @@ def test_a_past_inventory_names_the_environment_of_a_deleted_state(twin):
     [(yesterday,)] = twin.server.rows("select (now() at time zone 'UTC')::date - 1")
     page = twin.server.client.get(f"/ui/inventory?at={yesterday}").text
     assert f'{twin.name} <span class="q">deleted' in page
+    assert exported_names(twin, f"&at={yesterday}") == {"twin", twin.name}
+
+
+def exported_names(twin, arguments=""):
+    exported = twin.server.client.get(f"/ui/inventory?format=csv{arguments}")
+    return {row["short_name"] for row in csv.DictReader(exported.text.splitlines())}
+
+
+def test_the_csv_file_and_a_warning_name_the_environment(twin):
+    assert exported_names(twin) == {"twin", twin.name}
+
+    for serial, word in enumerate(("k7Qx9Lm2Vb8Rt4Zp6Hn3", "sunshine"), start=9000):
+        job = block("acme_job", {"id": "j", "env": [{"SEED": word}]})
+        twin.post(state(serial, job)).raise_for_status()
+    query = "select from resource_history where attributes #>> '{env,0,SEED}' = 'x'"
+    warnings = twin.server.client.post("/v1/query", json={"sql": query}).json()["warnings"]
+    assert f"past values of env.SEED in {twin.name};" in str(warnings)
 
 
 def test_a_token_without_a_person_is_the_author(newest_cluster, kl, monkeypatch):

@@ -22,8 +22,15 @@ _PAGE_ROWS: Final = 100
 _MOST_VALUES: Final = 200  # of one facet
 _EXPORTED: Final = (
     *("state_name", "address", "deposed_key", "type", "resource_id"),
-    *("account", "region", "tags", "first_seen_at", "changed_at", "age_known"),
+    *("account", "region", "tags", "first_seen_at", "changed_at", "age_known", "short_name"),
 )
+# States of two environments can have the same state_name. A past date also has deleted states.
+_SHORT_NAMES: Final = """
+left join (
+    select state_id, short_name from kl.states
+    union
+    select state_id, short_name from kl.events where kind = 'delete'
+) as names using (state_id)"""
 _ORDER: Final = "order by state_name, address, deposed_key nulls first"
 _READ: Final = (
     "state_id, state_name, address, deposed_key, path, type, account, region, tags, tags_status"
@@ -174,7 +181,7 @@ def _facet(selection: Selection, name: str, counts: list[dict[str, Any]]) -> Fac
 
 
 def _sql_of(selection: Selection) -> str:
-    return f"{selection.select(', '.join(_EXPORTED))}\n{_ORDER}"
+    return f"{selection.select(', '.join(_EXPORTED), join=_SHORT_NAMES)}\n{_ORDER}"
 
 
 async def _export(reader: Reader, selection: Selection) -> Download:

@@ -93,11 +93,11 @@ class Selection:
         """Return the start of the day as a reference to a version, or None for the present."""
         return f"{self.day}T00:00Z" if self.day else None
 
-    def select(self, columns: str, view: str | None = None) -> str:
+    def select(self, columns: str, view: str | None = None, join: str = "") -> str:
         """Return a query of the objects. It has literals, because users can take it with them."""
         if view is None:
             view = f"kl.inventory_at('{self.day} 00:00 UTC')" if self.day else "kl.inventory"
-        query = f"select {columns}\nfrom {view}"
+        query = f"select {columns}\nfrom {view}{join}"
         if self.filters:
             conditions = [_condition(name, value) for name, value in self.filters.items()]
             query += "\nwhere " + "\n    and ".join(conditions)

@@ -104,7 +104,7 @@ Tags: analysts, report.';
 -- The name that commands accept for a state, which may be deleted or in another database.
 create or replace function kl_internal.short_name_anywhere(p_state_id uuid)
 returns text
-language plpgsql stable
+language plpgsql stable strict
 set search_path = pg_catalog, pg_temp
 as $$
 declare

@@ -72,7 +72,9 @@ begin
             ' harmless, an administrator can show them with kl.exempt_attribute(TYPE, ATTRIBUTE);'
             ' see the view past_hidden_words',
         kl_internal.first_names(array_agg(distinct past.attribute collate "C")),
-        kl_internal.first_names(array_agg(distinct past.state_name collate "C"))
+        kl_internal.first_names(
+            array_agg(distinct kl_internal.short_name_anywhere(past.state_id) collate "C")
+        )
     )
     from kl.past_hidden_words as past
     where past.state_id <> all (v_excluded)
