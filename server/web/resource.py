@@ -13,7 +13,7 @@ from server.web.text import natural_key, split_address
 _TIMELINE: Final = """
     select t.*
     from kl.resource_timeline(%(state)s, %(address)s) as t
-    order by t.create_version_no
+    order by t.created_at, t.create_version_no
 """
 # `changes` and `path` have the form that label_hidden takes.
 _VALUES: Final = """
@@ -22,7 +22,7 @@ _VALUES: Final = """
         jsonb_build_array(jsonb_build_object('path', leaf.attribute, 'new', leaf.value)) as changes
     from kl.value_authors(%(state)s, %(address)s, %(version)s) with ordinality as leaf
     where leaf.address = %(address)s and leaf.deposed_key is not distinct from %(deposed_key)s
-    order by leaf.version_no desc nulls last, leaf.ordinality
+    order by leaf.created_at desc nulls last, leaf.version_no desc, leaf.ordinality
 """
 _LAST_READABLE: Final = """
     select 'v' || max(version.version_no) as version
@@ -47,7 +47,7 @@ _INSTANCES: Final = """
 _PRUNED: Final = """
     select version.version_no
     from kl.state_versions as version
-    where version.state_id = %(state_id)s and version.pruned
+    where version.state_id = (select kl.state_id(%(state)s)) and version.pruned
 """
 _HOLDERS: Final = """
     select h.* from kl.holders_of(%(state)s, array[%(address)s]) as h where h.writes
@@ -94,9 +94,7 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     past = None
     if "at" in arguments:
         past = await reader.row(_VERSION, state_id=state.state_id, at=arguments["at"], **given)
-        lives = [life for life in lives if life.create_version_no <= past.version_no]
-        while lives and lives[-1].later_address:  # that object had not arrived yet
-            lives.pop()
+        lives = _until(past.version_no, lives, given["address"])
         if not lives:
             raise KilolockError(
                 "address_not_found",
@@ -122,7 +120,7 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
     return "resource.html", given | related | {
         "state": state,
         "digest": watched["digest"],
-        "pruned": {row.version_no for row in await reader.rows(_PRUNED, state_id=state.state_id)},
+        "pruned": await _pruned(reader, {life.earlier_state or state.name for life in lives}),
         "last": last,
         "exists": exists,
         "past": past,
@@ -131,6 +129,22 @@ async def show_resource(reader: Reader, arguments: Arguments) -> Page:
         "gaps": await reader.rows(_GAPS, state_id=state.state_id) if is_hidden else [],
         "listed": _LISTED,
         "all_dependencies": arguments.get("dependencies") == "all",
+    }
+
+
+def _until(version_no: int, lives: list[Any], address: str) -> list[Any]:
+    """Return the history up to the last revision that was at this address by a version."""
+    lives = [life for life in lives if life.earlier_state or life.create_version_no <= version_no]
+    while lives and (lives[-1].earlier_state or lives[-1].address != address):
+        lives.pop()  # that object had not arrived yet
+    return lives
+
+
+async def _pruned(reader: Reader, states: set[str]) -> dict[str, set[int]]:
+    """Return the numbers of each state's pruned versions."""
+    return {
+        state: {row.version_no for row in await reader.rows(_PRUNED, state=state)}
+        for state in states
     }
 
 
@@ -181,7 +195,7 @@ async def _nearest(reader: Reader, state: str, address: str) -> list[str]:
 
 
 async def _values(reader: Reader, state: Any, life: Any) -> list[Any]:  # noqa: ANN401 - rows
-    """Return the values of one revision with their authors, most recently set first."""
+    """Return the values of one revision with their authors, most recently stored first."""
     version = "current"
     if life.delete_version_no or state.encrypted:
         end = life.delete_version_no or state.version_no

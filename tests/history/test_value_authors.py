@@ -4,7 +4,7 @@ import pytest
 
 from tests.support.documents import ENCRYPTED, instance, lock_info, output, state
 from tests.support.findings import Team, aws, port
-from tests.support.histories import AuthoredHistory, queue, queues
+from tests.support.histories import AuthoredHistory, day, queue, queues
 from tests.support.readers import marks
 
 variant = pytest.mark.variant
@@ -48,6 +48,21 @@ def test_a_rule_keeps_its_author_when_others_shift_it(story):
         "rule[1].protocol": "ann",
     }
     assert story.authors(A, version="v3")["rule[0].port"] == "bob"
+
+
+@variant
+@pytest.mark.parametrize(
+    ("operation", "action"), [("OperationTypeApply", "stored"), ("OperationTypeRefresh", "found")]
+)
+def test_terraform_is_not_said_to_have_set_a_port_that_it_may_have_read(story, operation, action):
+    story.write("ann", firewall(443))
+    lock = lock_info("later", operation, Who="bob")
+    story.backend.lock(lock).raise_for_status()
+    story.backend.post(state(2, *firewall(22, 443)), lock["ID"]).raise_for_status()
+    story.backend.unlock(lock).raise_for_status()
+    rows = story.call("value_authors", address=A)
+    found = {row["value"]: (row["action"], row["author"]) for row in rows}
+    assert (found[22], found[443]) == ((action, "bob"), ("stored", "ann"))
 
 
 def versions(team, address, *attributes):
@@ -187,8 +202,16 @@ def test_who_migrates_a_state_has_not_created_its_objects(story):
     story.backend.unlock(lock).raise_for_status()
     assert timeline(story, A, "action") == [("found",)]
     page = story.server.client.get("/ui/resource", params={"state": story.name, "address": A})
-    assert "wrote it" in page.text
+    assert "it was written by ann" in page.text
     assert "created" not in page.text
+
+
+@variant
+def test_an_imported_version_names_no_author(story):
+    story.import_version(1, day(0), [queue("a", "1")])
+    page = story.server.client.get("/ui/resource", params={"state": story.name, "address": A})
+    assert "Unchanged since it was created by an unknown author" in page.text
+    assert "stored by an unknown author" in page.text
 
 
 @variant
@@ -209,19 +232,6 @@ def test_a_move_there_and_back_is_no_difference(story):
         story.write(f"to-{name}-{story.serial}", [queue(name, "1")])
     assert diff(story, "v1") == []
     assert timeline(story, A, "address", "action") == [(A, "added"), (B, "moved"), (A, "moved")]
-
-
-@variant
-def test_a_move_between_states_credits_nobody(story, each_service):
-    story.write("ann", [queue("a", "1")])
-    target = AuthoredHistory(each_service.backend())
-    target.write("bob", [queue("c", "3")])
-    story.call("move_resources", moves=[{"address": A, "to": B}], to_state=target.name, apply=True)
-    assert timeline(story, A, "status", "moved_to", "moved_to_state") == [("moved", B, target.name)]
-    assert timeline(target, B, "action", "moved_from", "moved_from_state") == [
-        ("moved", A, story.name)
-    ]
-    assert target.authors(B) == {"id": None}
 
 
 @pytest.mark.parametrize(
@@ -302,6 +312,15 @@ def test_an_output_has_authors(story):
     for serial, (who, zones) in enumerate((("ann", ["b"]), ("bob", ["a", "b"])), start=1):
         story.save(who, state(serial, outputs={"zones": output(zones)}))
     assert story.authors("output.zones") == {"value[0]": "bob", "value[1]": "ann"}
+
+
+@variant
+def test_a_diff_and_the_values_sort_names_alike(story):
+    names = ["ship_2", "ship_10"]
+    story.write("ann", [queue(name, name, **dict.fromkeys(names, 1)) for name in names])
+    addresses = [address for _, _, address in diff(story)]
+    assert addresses == [f"aws_sqs_queue.{name}" for name in names]
+    assert list(story.authors(addresses[0])) == ["id", *names]
 
 
 def test_a_diff_sorts_indexes_as_numbers(story):

@@ -228,7 +228,10 @@ def test_the_page_says_who_opened_a_port(visitor):
     versions = [one(rule=[{"port": port} for port in each]) for each in ports]
     name = write(visitor, *versions, authors=("ann", "alice", "bob", "carol"))
     visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
-    assert (author_of(visitor, "22"), author_of(visitor, "443")) == ("alice", "ann")
+    assert (author_of(visitor, "22"), author_of(visitor, "443")) == (
+        "stored by alice",
+        "stored by ann",
+    )
     visitor.page.get_by_role("link", name="v3", exact=True).click()
     expect(visitor.page.locator(".chgs dt")).to_have_text(["rule[0]"])
 
@@ -240,14 +243,43 @@ def test_a_move_links_both_addresses(visitor):
     expect(visitor.page.locator(".facts")).to_contain_text("Moved to terraform_data.b by bob")
     visitor.page.locator(".facts").get_by_role("link").click()
     expect(visitor.page.locator(".hist li")).to_contain_text(["moved from", "created"])
-    assert author_of(visitor, "small") == "ann"
+    assert author_of(visitor, "small") == "stored by ann"
+
+
+def test_a_move_there_and_back_lists_each_move_once(visitor):
+    name = write(visitor, one(), [one()[0] | {"name": "b"}], one())
+    path = f"/ui/resource?state={name}&address=terraform_data.a"
+    visitor.open(path)
+    assert texts(visitor, ".hist .q2") == [
+        "moved from terraform_data.b eve",
+        "moved from terraform_data.a bob",
+        "created ann",
+    ]
+    visitor.open(f"{path}&at=v2")
+    assert texts(visitor, ".hist .q2") == ["moved to terraform_data.b bob", "created ann"]
+
+
+def test_a_move_from_another_state_brings_its_history(visitor):
+    source = write(visitor, one(size="small"), one(size="medium"), one(size="large"))
+    target, moves = f"{source}-new", [{"address": "terraform_data.a", "to": "terraform_data.b"}]
+    visitor.server.call(
+        "move_resources", state=source, moves=moves, to_state=target, create=True, apply=True
+    )
+    for version in ("", "&at=v1"):
+        visitor.open(f"/ui/resource?state={target}&address=terraform_data.b{version}")
+        expect(visitor.page.locator(".hist li")).to_contain_text(
+            ["moved from", *(f"{who}, in {source}" for who in ("eve", "bob", "ann"))]
+        )
+        assert author_of(visitor, "large") == "stored by eve"
+    visitor.page.get_by_role("link", name="v2", exact=True).click()
+    assert texts(visitor, ".chgs dd") == ["small→medium"]
 
 
 def test_a_recreated_object_lists_the_removal(visitor):
     name = write(visitor, one(size="small"), [], one(size="small", id="other"))
     visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
     assert texts(visitor, ".hist .q2") == ["created eve", "removed bob", "created ann"]
-    assert author_of(visitor, "small") == "eve"
+    assert author_of(visitor, "small") == "stored by eve"
 
 
 def test_a_link_of_the_history_shows_only_its_run(visitor):

@@ -254,7 +254,7 @@ begin
             array(
                 select named.address
                 from own as named
-                order by named.is_output, kl_internal.natural_path(named.path) collate "C"
+                order by named.is_output, kl_internal.natural_key(named.path) collate "C"
                 limit 3
             )
         into added, changed, removed, outputs, first_addresses

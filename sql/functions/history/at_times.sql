@@ -1,6 +1,7 @@
 -- These overloads take a timestamptz, such as now() - interval '7 days', in place of a version
 -- reference. They convert it with to_json, which writes ISO 8601 whatever the session's DateStyle.
--- A null argument gives no rows.
+-- A null argument gives no rows. Each repeats the columns of the function that it calls, because a
+-- named row type would change the result type of a public function.
 
 create or replace function kl.diff_versions(
     p_state text,

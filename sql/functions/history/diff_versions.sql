@@ -133,7 +133,7 @@ begin
     left join lateral kl_internal.compare_contents(p_state_id, c.old_id, c.new_id) as difference
         on true
     where difference.changed_parts is distinct from '{}' or c.previous_address is not null
-    order by kl_internal.natural_path(c.path) collate "C", c.new_id nulls first;
+    order by kl_internal.natural_key(c.path) collate "C", c.path collate "C", c.new_id nulls first;
 end;
 $$;
 

@@ -125,15 +125,14 @@ as $$
     where revision.distance >= 0;
 $$;
 
--- A key that sorts paths as people expect, with [2] before [10]. Use it with collate "C". Inlined.
-create or replace function kl_internal.natural_path(p_path text)
+-- A key that sorts paths and names as people expect, with [2] before [10], and ship_2 before
+-- ship_10. It pads each number to 20 digits. Use it with collate "C". Inlined.
+create or replace function kl_internal.natural_key(p_text text)
 returns text
 language sql immutable parallel safe
 as $$
-    select case when pg_catalog.strpos(p_path, E'\x01') = 0 then p_path else
-        pg_catalog.regexp_replace(
-            pg_catalog.regexp_replace(p_path, E'\x01([0-9]+)\\]', E'\x010000000000\\1]', 'g'),
-            E'\x010*([0-9]{10})\\]', E'\x01\\1]', 'g'
-        )
-    end;
+    select pg_catalog.regexp_replace(
+        pg_catalog.regexp_replace(p_text, '[0-9]+', pg_catalog.repeat('0', 20) || '\&', 'g'),
+        '0*([0-9]{20})', '\1', 'g'
+    );
 $$;

@@ -28,7 +28,8 @@ returns table (
     moved_to                 text,
     moved_to_state           text,
     later_address            text,
-    delete_bypassed_policies text[]
+    delete_bypassed_policies text[],
+    earlier_state            text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
@@ -46,9 +47,9 @@ begin
         -- replaced or removed it. Each is the ID of a run, which may have saved several versions,
         -- or the version number if there was no run.
         select
-            object.id, object.address, object.deposed, object.path, object.digest, object.opened_no,
-            object.closed_no, listed.later_address, opening.serial, opening.created_at,
-            opening.source, opening.operation, opening.actor, opening.run_id,
+            object.state_id, object.id, object.address, object.deposed, object.path, object.digest,
+            object.opened_no, object.closed_no, listed.later_address, opening.serial,
+            opening.created_at, opening.source, opening.operation, opening.actor, opening.run_id,
             opening.follows_unknown,
             kl_internal.author_name(opening.imported, opening.identity, opening.actor) as author,
             ending.created_at as closed_at, ending.source as closed_source,
@@ -58,9 +59,10 @@ begin
             coalesce(opening.run_id, object.opened_no::text) as opened_by,
             coalesce(ending.run_id, object.closed_no::text) as closed_by
         from kl_internal.followed_history(v_state.id, v_path) as listed
-        cross join lateral kl_internal.object_of(v_state.id, listed.id) as object
-        cross join lateral kl_internal.version_of(v_state.id, object.opened_no) as opening
-        left join lateral kl_internal.version_of(v_state.id, object.closed_no) as ending on true
+        cross join lateral kl_internal.object_of(listed.state_id, listed.id) as object
+        cross join lateral kl_internal.version_of(object.state_id, object.opened_no) as opening
+        left join lateral kl_internal.version_of(object.state_id, object.closed_no) as ending
+            on true
     ),
     ordered as (
         select
@@ -73,11 +75,11 @@ begin
             end as last_closed_by,
             lag(life.id) over at_address as last_id, lag(life.digest) over at_address as last_digest
         from lives as life
-        cross join lateral kl_internal.arrival_of(v_state.id, life.id) as arrival
-        left join lateral kl_internal.departure_of(v_state.id, life.id) as departure on true
+        cross join lateral kl_internal.arrival_of(life.state_id, life.id) as arrival
+        left join lateral kl_internal.departure_of(life.state_id, life.id) as departure on true
         -- Skip intermediate revisions, which the same apply wrote and then replaced or removed.
         where life.closed_by is distinct from life.opened_by
-        window at_address as (partition by life.path order by life.opened_no)
+        window at_address as (partition by life.state_id, life.path order by life.opened_no)
     ),
     described as (
         select
@@ -97,7 +99,7 @@ begin
             end as compared_id,
             life.last_closed_by is distinct from life.opened_by and exists (
                 select
-                from kl_internal.version_of(v_state.id, life.opened_no - 1) as base
+                from kl_internal.version_of(life.state_id, life.opened_no - 1) as base
                 where base.pruned
             ) as cut_off
         from ordered as life
@@ -123,19 +125,22 @@ begin
             else difference.changed_parts
         end,
         difference.changes, revision.document @> '{"status": "tainted"}',
-        kl_internal.attributes_of(v_state.id, life.id), life.path, life.cut_off, life.action,
-        life.author, kl_internal.bypassed_policies(v_state.id, life.opened_no), life.closed_author,
-        life.moved_from, life.moved_from_state, life.moved_to, life.moved_to_state,
-        life.later_address, kl_internal.bypassed_policies(v_state.id, life.closed_no)
+        kl_internal.attributes_of(life.state_id, life.id), life.path, life.cut_off, life.action,
+        life.author, kl_internal.bypassed_policies(life.state_id, life.opened_no),
+        life.closed_author, life.moved_from, life.moved_from_state, life.moved_to,
+        life.moved_to_state, life.later_address,
+        kl_internal.bypassed_policies(life.state_id, life.closed_no),
+        kl_internal.short_name_anywhere(nullif(life.state_id, v_state.id))
     from described as life
-    cross join lateral kl_internal.revision_of(v_state.id, life.id) as revision
-    left join lateral kl_internal.compare_contents(v_state.id, life.compared_id, life.id)
+    cross join lateral kl_internal.revision_of(life.state_id, life.id) as revision
+    left join lateral kl_internal.compare_contents(life.state_id, life.compared_id, life.id)
         as difference on true
+    cross join lateral coalesce(
+        kl_internal.object_path(life.later_address, life.deposed), life.path
+    ) as latest (path)
     order by
-        kl_internal.natural_path(coalesce(
-            kl_internal.object_path(life.later_address, life.deposed), life.path
-        )) collate "C",
-        life.opened_no;
+        kl_internal.natural_key(latest.path) collate "C", latest.path collate "C",
+        life.created_at, life.opened_no;
 end;
 $$;
 
@@ -151,39 +156,58 @@ a pruned version). changes, changed_parts: as in kl.diff_versions. changed_parts
 apply has replaced the object with an equal one. cut_off: kl prune has removed the earlier history,
 so the object may be older. author, bypassed_policies: as in kl.activity.
 An object that has moved to p_address brings the rows of its earlier addresses, in which
-later_address says where it went. moved_from, moved_to: the other address of a move.
-moved_from_state, moved_to_state: the other state of a move between states, which keeps its own part
-of the history. They are null within one state, and "" if you cannot view a state of that name.
+later_address says where it went. earlier_state: the state of such a row and of its versions, if it
+is not p_state. You get these rows only if you can view that state. moved_from, moved_to: the other
+address of a move. moved_from_state, moved_to_state: the other state of a move between states. They
+are null within one state, and "" if you cannot view a state of that name.
 Raises: KL001, KL101, KL102, KL201, KL203, KL206.
 Tags: analysts, report.';
 
 -- The revisions at or below p_path, and those that their objects had before they moved there,
 -- including the objects that they have replaced. later_address is null for the former, and the
--- address at which the object arrived for the latter.
+-- address at which the object arrived for the latter. A revision can be both. It then counts as the
+-- latter only if its object has returned to the same address, so that each move is listed once.
 create or replace function kl_internal.followed_history(p_state_id uuid, p_path text)
-returns table (id bigint, later_address text)
+returns table (state_id uuid, id bigint, later_address text)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
-    select distinct on (listed.id) listed.id, listed.later_address
+    select distinct on (listed.state_id, listed.id) listed.*
     from kl_internal.history_below(p_state_id, p_path) as object
     cross join lateral (
-        select object.id, null
+        select p_state_id, object.id, null
         union all
         (
-            with recursive earlier (id) as (
-                select link.previous_id
+            with recursive earlier (state_id, id) as (
+                select previous.*
                 from kl_internal.link_to(p_state_id, object.id) as link
+                cross join lateral kl_internal.previous_revision(link) as previous
                 where link.relation = 'moved'
                 union all
-                select link.previous_id
+                select previous.*
                 from earlier
-                cross join lateral kl_internal.link_to(p_state_id, earlier.id) as link
+                cross join lateral kl_internal.link_to(earlier.state_id, earlier.id) as link
+                cross join lateral kl_internal.previous_revision(link) as previous
             )
-            select earlier.id, object.address from earlier where earlier.id is not null
+            select earlier.state_id, earlier.id, object.address from earlier
         )
-    ) as listed (id, later_address)
-    order by listed.id, listed.later_address is not null, object.opened_no;
+    ) as listed (state_id, id, later_address)
+    cross join lateral kl_internal.object_of(listed.state_id, listed.id) as revision
+    order by
+        listed.state_id, listed.id, listed.later_address is distinct from revision.address,
+        listed.later_address is not null, object.opened_no;
+$$;
+
+-- The revision that a link leads back to, which may be in another state. Inlined.
+create or replace function kl_internal.previous_revision(p_link kl_internal.predecessors)
+returns table (state_id uuid, id bigint)
+language sql stable rows 1
+as $$
+    select p_link.state_id, p_link.previous_id where p_link.previous_id is not null
+    union all
+    select departed.*
+    from kl_internal.departed_revision(p_link) as departed
+    where p_link.previous_id is null and p_link.relation = 'moved';
 $$;
 
 -- How the run that wrote the revision p_id came by its object, in one row. earlier_id: the object's

@@ -68,22 +68,15 @@ returns table (
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
-    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
-    v_paths kl_internal.paths := kl_internal.paths(
-        kl_internal.range_below(kl_internal.find_path(v_state, p_address))
-    );
 begin
     return query
     select
         c.address, c.deposed, c.type, c.provider, c.document @> '{"status": "tainted"}',
         c.opened_no, c.serial, c.created_at, c.actor, c.attributes, c.path,
         kl_internal.author_name(opening.imported, opening.identity, opening.actor)
-    from kl_internal.objects_at(v_state.id, v_no, v_paths) as o
+    from kl_internal.queried_objects(p_state, p_address, p_version) as o
     cross join lateral kl_internal.content_of(o.state_id, o.id) as c
     left join lateral kl_internal.version_of(o.state_id, c.opened_no) as opening on true
-    where v_no is not null
     order by c.path collate "C";
 end;
 $$;
@@ -95,3 +88,24 @@ Without an instance key, p_address means all instances. There is no row if the r
 exist at that version. p_version: as for kl.resources_at. create_author: as in kl.activity.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
 Tags: analysts, report.';
+
+-- The objects at or below an address in a version. The arguments and the errors are those of
+-- kl.resource_at.
+create or replace function kl_internal.queried_objects(p_state text, p_address text, p_version text)
+returns table (state_id uuid, id bigint, address text, deposed text, path text)
+language plpgsql stable rows 5
+set search_path = pg_catalog, pg_temp
+as $$
+declare
+    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
+    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
+    v_paths kl_internal.paths := kl_internal.paths(
+        kl_internal.range_below(kl_internal.find_path(v_state, p_address))
+    );
+begin
+    return query
+    select object.state_id, object.id, object.address, object.deposed, object.path
+    from kl_internal.objects_at(v_state.id, v_no, v_paths) as object
+    where v_no is not null;
+end;
+$$;

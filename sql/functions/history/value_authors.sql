@@ -1,12 +1,15 @@
--- Who set a value is the last change whose diff shows that value. To find it for all values at
--- once, the object's revisions are replayed from its creation, and each comparison updates a tree
--- of "stamps" with the shape of the attributes:
+-- The author of a value is that of the last change whose diff shows that value. That change has
+-- "stored" the value, which is all that a state can tell: Terraform saves what it has read, such as
+-- a port that was opened by hand, in the same way as what it has set. So no row claims more.
 --
---   {"at": 7, "below": {"id": {"at": 1}, "rule": {"at": 7, "below": {"0": {"at": 7}, ...}}}}
+-- To find that change for all values at once, the object's revisions are replayed from its
+-- creation, and each comparison updates a tree of "stamps" with the shape of the attributes:
 --
--- "at" is the version that last changed anything in the value, or null if that is unknown. Without
--- "below", it holds for everything inside. A stamp moves with its element (matched_elements.sql).
--- The unmasked values are compared, but only the masked ones are listed.
+--   {"at": V7, "below": {"id": {"at": V1}, "rule": {"at": V7, "below": {"0": {"at": V7}, ...}}}}
+--
+-- "at" is the ID of the version that last changed anything in the value, or null if that is
+-- unknown. Without "below", it holds for everything inside. A stamp moves with its element
+-- (matched_elements.sql). The unmasked values are compared, but only the masked ones are listed.
 create or replace function kl.value_authors(
     p_state   text,
     p_address text,
@@ -22,47 +25,55 @@ returns table (
     source            text,
     run_id            text,
     author            text,
-    bypassed_policies text[]
+    bypassed_policies text[],
+    action            text,
+    earlier_state     text
 )
 language plpgsql stable security definer
 set search_path = pg_catalog, pg_temp
 as $$
-declare
-    v_state kl_internal.states%rowtype := kl_internal.find_state(p_state, 'state:view');
-    v_no    bigint := kl_internal.queried_clear_version(v_state, p_version);
-    v_paths kl_internal.paths := kl_internal.paths(
-        kl_internal.range_below(kl_internal.find_path(v_state, p_address))
-    );
 begin
     return query
     select
         object.address, object.deposed, leaf.path, leaf.value, version.version_no,
         version.created_at, version.source, version.run_id,
         kl_internal.author_name(version.imported, version.identity, version.actor),
-        kl_internal.bypassed_policies(v_state.id, version.version_no)
-    from kl_internal.objects_at(v_state.id, v_no, v_paths) as object
+        kl_internal.bypassed_policies(version.state_id, version.version_no),
+        case
+            when version.source = 'refresh' or version.operation = 'OperationTypeRefresh'
+                then 'found'
+            when version.id is not null then 'stored'
+        end,
+        kl_internal.short_name_anywhere(nullif(version.state_id, object.state_id))
+    from kl_internal.queried_objects(p_state, p_address, p_version) as object
     cross join lateral kl_internal.stamped_values(
         case when starts_with(object.address, 'output.') then 'value' else '' end,
-        kl_internal.attributes_of(v_state.id, object.id),
-        kl_internal.stamps_of(v_state.id, object.id)
-    ) with ordinality as leaf (path, value, version_no, no)
-    left join lateral kl_internal.version_of(v_state.id, leaf.version_no) as version on true
-    where v_no is not null
-    order by kl_internal.natural_path(object.path) collate "C", leaf.no;
+        kl_internal.attributes_of(object.state_id, object.id),
+        kl_internal.stamps_of(object.state_id, object.id)
+    ) with ordinality as leaf (path, value, version_id, no)
+    left join lateral (
+        select stamped.*
+        from kl_internal.state_versions as stamped
+        where stamped.id = leaf.version_id
+        offset 0  -- forces an index lookup, whatever the row estimates
+    ) as version on true
+    order by kl_internal.natural_key(object.path) collate "C", object.path collate "C", leaf.no;
 end;
 $$;
 
 comment on function kl.value_authors(text, text, text) is
-'Show who set each value of a resource: one row for each value, with secrets masked.
+'Show who stored each value of a resource: one row for each value, with secrets masked.
 
 p_address: an instance, or a resource, module or output. p_version: as for kl.resources_at.
 attribute: the path of the value, as in kl.diff_versions, such as ingress[0].from_port. The other
-columns describe the version that last set it. author, bypassed_policies: as in kl.activity. A value
-keeps its author when the object moves within its state, or its element moves within a list. An
-object that was replaced, or removed and added again, has all values from that change. If source is
-refresh, the author has only found a change that was made outside Terraform. The columns are null if
-the value was set in a pruned or encrypted version, in another state, or before the first version.
-They are null, too, if kl apply or kl refresh has shown that an apply only read the value.
+columns describe the version that last changed it. author, bypassed_policies: as in kl.activity.
+action: stored (the author has set the value, or Terraform has only read it, as after a change by
+hand), or found (a refresh has only read it). A value keeps its author when the object moves, or its
+element moves within a list. earlier_state: the state of the version, if the object has moved from
+there to p_state. An object that was replaced, or removed and added again, has all values from that
+change. The columns are null if the value is from a pruned or encrypted version, from a state that
+you cannot view, or from before the first version. They are null, too, if kl apply or kl refresh has
+shown that an apply only read the value.
 Raises: KL001, KL002 (encrypted by the client), KL101, KL102, KL201, KL202, KL203, KL206.
 Tags: analysts, report.';
 
@@ -90,7 +101,7 @@ declare
 begin
     for v_revision in
         select
-            revision.id, revision.relation, revision.opened_no, version.source,
+            revision.id, revision.relation, version.id as version_id, version.source,
             version.follows_unknown or coalesce(base.pruned, false) as follows_gap,
             version.run_id = lead(version.run_id) over (order by revision.distance desc)
                 as is_intermediate
@@ -115,19 +126,25 @@ begin
                 v_previous := v_read;
             end if;
         end if;
-        if v_stamps is null or v_revision.relation = 'restored' then
-            -- Any other relation continues a revision that is pruned, or in another state.
+        if v_stamps is null and v_revision.relation = 'moved' then
+            v_stamps := coalesce((
+                select kl_internal.stamps_of(departed.state_id, departed.id)
+                from kl_internal.link_to(p_state_id, v_revision.id) as link
+                cross join lateral kl_internal.departed_revision(link) as departed
+            ), '{"at": null}');
+        elsif v_stamps is null or v_revision.relation = 'restored' then
+            -- Any other relation continues a revision that is pruned, or in an earlier import.
             v_stamps := jsonb_build_object('at', case
                 when coalesce(v_revision.relation, 'successor') in ('successor', 'restored')
                     and not v_revision.follows_gap
-                then v_revision.opened_no
+                then v_revision.version_id
             end);
         elsif v_revision.is_intermediate then
             continue;  -- a run is one change, however often it saves
         else
             v_stamps := kl_internal.renewed_stamps(
                 v_stamps, v_previous, v_values, v_schema,
-                case when not v_revision.follows_gap then v_revision.opened_no end
+                case when not v_revision.follows_gap then v_revision.version_id end
             );
         end if;
         v_previous := v_values;
@@ -177,13 +194,13 @@ begin
 end;
 $$;
 
--- The stamps of the value p_new, which version p_version_no has made of p_old with its p_stamps.
+-- The stamps of the value p_new, which version p_version_id has made of p_old with its p_stamps.
 create or replace function kl_internal.renewed_stamps(
     p_stamps     jsonb,
     p_old        jsonb,
     p_new        jsonb,
     p_schema     jsonb,
-    p_version_no bigint
+    p_version_id uuid
 )
 returns jsonb
 language plpgsql immutable
@@ -201,7 +218,7 @@ begin
     elsif v_type = 'object' then
         select jsonb_object_agg(field.key, kl_internal.renewed_stamps(
             kl_internal.stamp_below(p_stamps, field.key), p_old -> field.key, field.value,
-            kl_internal.member_schema(p_schema, field.key), p_version_no
+            kl_internal.member_schema(p_schema, field.key), p_version_id
         ))
         into v_below
         from jsonb_each(p_new) as field;
@@ -212,13 +229,13 @@ begin
                 when element.is_equal then p_new -> element.new_no
                 else p_old -> element.old_no
             end,
-            p_new -> element.new_no, kl_internal.member_schema(p_schema, '0'), p_version_no
+            p_new -> element.new_no, kl_internal.member_schema(p_schema, '0'), p_version_id
         ))
         into v_below
         from kl_internal.matched_elements(p_old, p_new, p_schema) as element
         where element.new_no is not null;
     end if;
-    return jsonb_build_object('at', p_version_no, 'below', v_below);
+    return jsonb_build_object('at', p_version_id, 'below', v_below);
 end;
 $$;
 
@@ -232,7 +249,7 @@ $$;
 
 -- The scalars and empty collections inside the masked value p_value, each with its stamp.
 create or replace function kl_internal.stamped_values(p_path text, p_value jsonb, p_stamps jsonb)
-returns table (path text, value jsonb, version_no bigint)
+returns table (path text, value jsonb, version_id uuid)
 language sql stable
 set search_path = pg_catalog, pg_temp
 as $$
@@ -247,11 +264,7 @@ as $$
             select
                 kl_internal.field_path(node.path, field.key), field.value, field.key,
                 row_number() over (
-                    -- Pad each number to 20 digits, so that ship_2 comes before ship_10.
-                    order by regexp_replace(
-                        regexp_replace(field.key, '[0-9]+', repeat('0', 20) || '\&', 'g'),
-                        '0*([0-9]{20})', '\1', 'g'
-                    ) collate "C", field.key collate "C"
+                    order by kl_internal.natural_key(field.key) collate "C", field.key collate "C"
                 )
             from jsonb_each(case jsonb_typeof(node.value) when 'object' then node.value end)
                 as field
@@ -264,7 +277,7 @@ as $$
             ) with ordinality as element (value, no)
         ) as member (path, value, key, no)
     )
-    select node.path, node.value, (node.stamps ->> 'at')::bigint
+    select node.path, node.value, (node.stamps ->> 'at')::uuid
     from nodes as node
     where jsonb_typeof(node.value) not in ('object', 'array') or node.value in ('{}', '[]')
     order by node.place;
