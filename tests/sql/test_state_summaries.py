@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.callers import act
 from tests.support.documents import ENCRYPTED, instance, resource, state
 from tests.support.readers import marks
 from tests.support.references import fill, make, rows
@@ -58,6 +59,16 @@ def test_a_summary_is_stored_and_follows_every_write(database, root):
     many = resource("many", *(instance(index_key=no) for no in range(250)))
     put(database, "app", state(4, BUCKET, ACL, many))  # stays in the backlog
     assert settled(root) == ([(None, None)], LINKED)
+
+
+def test_a_server_that_requires_tokens_stores_summaries(database, root):
+    root.execute("select kl.reset_cache('app')")
+    with database.connect("kl_server") as filler, filler.transaction():
+        act(filler, auth="database")
+        fill(filler)
+        assert rows(filler, "select state from kl.states") == []  # it has gained no permission
+    assert rows(root, _STORED) == [(ACCOUNT,), ("treetop",)]
+    assert rows(root, "select is_complete from kl.cache_progress") == [(True,)]
 
 
 @pytest.mark.variant
