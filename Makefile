@@ -28,7 +28,7 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "%-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: $(STAMP) ## make .venv with everything installed, also the tools for tests
-	@$(BIN)/python -m tests.support.prerequisites
+	@$(BIN)/python -m tests.support.processes.prerequisites
 
 $(STAMP): $(PROGRAMS)
 	@echo 'Installing the test tools into .venv'
@@ -86,10 +86,10 @@ format: setup ## rewrite files into the house format
 
 proto: setup ## generate the protobuf messages again
 	$(BIN)/python -m grpc_tools.protoc -I . --python_out=. --pyi_out=. \
-		pyengine/provider/proto/*.proto pyengine/_workflows/terraform/*.proto
+		pyengine/provider/proto/*.proto pyengine/client/terraform/*.proto
 
 catalog: setup ## generate the catalog of provider schemas again; needs terraform and micromamba
-	$(BIN)/python -m pyengine.install._generate_catalog build/catalog
+	$(BIN)/python -m pyengine.install.generate_catalog build/catalog
 
 verify: lint test ## run the lint checks and the quick tests
 
@@ -132,7 +132,7 @@ docs: setup ## write the reference pages in docs/, and build the site in site/
 	@echo "To read it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory site 8000"
 
 surface: setup ## record new commands, flags, routes, functions and columns as public
-	$(BIN)/python -m tests.support.surface
+	$(BIN)/python -m tests.support.project.surface
 
 dist: $(BIN)/python ## build the wheel and the source archive in dist/, with constraints and checksums
 	@[ -x $(BIN)/hatchling ] \

@@ -1,6 +1,6 @@
 """`kl`, the command line client of Kilolock, which stores Terraform states in PostgreSQL.
 
-It parses, calls and renders. The work itself is in pyengine/_workflows.
+It parses, calls and renders. The work itself is in pyengine/client.
 
 A command line enters at `main.py`, which runs a command from the package `commands`. The other
 files in this directory serve those commands:

@@ -21,10 +21,10 @@ import click
 from cli.options import Group, format_of, with_formats
 from cli.output import print_notice
 from cli.spellings import translate
-from pyengine._workflows.text import cell
+from pyengine.client.text import cell
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
-from pyengine.streams import escape_unencodable_output
-from pyengine.wording import describe_exhaustion, one_line
+from pyengine.text.streams import escape_unencodable_output
+from pyengine.text.wording import describe_exhaustion, one_line
 
 # The exit status with which shells report Ctrl-C.
 _INTERRUPTED: Final = 130
@@ -153,7 +153,7 @@ class Commands(Group):
             return super().resolve_command(ctx, args)
         from difflib import get_close_matches
 
-        from pyengine._workflows.terraform.own_commands import INSTEAD
+        from pyengine.client.terraform.own_commands import INSTEAD
 
         close = get_close_matches(name, _MODULES, 1)
         hint = f"; did you mean {close[0]}?" if close else ""

@@ -14,9 +14,9 @@ import click
 
 from cli.option_help import write_options
 from cli.root_selection import selected_backend
-from pyengine import times
-from pyengine._variables import trimmed
 from pyengine.settings import Settings, load, split_state_url
+from pyengine.text import times
+from pyengine.text.pasted import trimmed
 
 # Keys of the shared context that are not settings.
 _NOT_SETTINGS: Final = ("format", "state", "started_in")

@@ -14,9 +14,9 @@ from typing import Any, Final
 import click
 import msgspec
 
-from pyengine import _csv
-from pyengine._workflows.notices import as_log_line
-from pyengine._workflows.text import cell, encode_json, escaped, kl_command_in
+from pyengine.client.notices import as_log_line
+from pyengine.client.text import cell, encode_json, escaped, kl_command_in
+from pyengine.text import csv_fields
 
 _MOST_LISTED: Final = 25  # under a heading
 
@@ -79,8 +79,8 @@ def print_csv(
         if text is None:
             return ""
         if not exact:
-            text = _csv.without_formula(text)
-        return _csv.quoted(escaped(text) if on_terminal and not exact else text)
+            text = csv_fields.without_formula(text)
+        return csv_fields.quoted(escaped(text) if on_terminal and not exact else text)
 
     print_lines(",".join(map(field, row)).encode() for row in chain([headings], rows))
 

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import click
 
-from pyengine.backend_block import written_backend
 from pyengine.errors import KilolockError
-from pyengine.wording import listed
+from pyengine.settings.backend_block import written_backend
+from pyengine.text.wording import listed
 
 # In `ctx.meta`, the name of the selected root.
 _NAME_KEY: Final = "kilolock.root"
@@ -56,7 +56,7 @@ def required_name(ctx: click.Context) -> str:
 
 def root_names() -> list[str]:
     """Return the names of the current directory's roots. A root without a name is "."."""
-    from pyengine._workflows.configuration.declarations import read_tables
+    from pyengine.client.configuration.files.declarations import read_tables
 
     here = Path.cwd()
     tables = read_tables(here, [here])
@@ -88,8 +88,8 @@ def selected_difference(ctx: click.Context) -> str | None:
 
 def _find_backend(ctx: click.Context) -> dict[str, Any]:
     """Return a root's backend, and replace the root that `kl env` has selected in this process."""
-    from pyengine._workflows.roots.discovering.discovery import Discovery
-    from pyengine._workflows.roots.running import environment
+    from pyengine.client.roots.discovering.discovery import Discovery
+    from pyengine.client.roots.running import environment
 
     environment.change(environment.leaving())
     name, here = required_name(ctx), Path.cwd()

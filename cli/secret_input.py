@@ -10,7 +10,7 @@ from typing import Final
 
 import click
 
-from pyengine import textfile
+from pyengine.text import textfile
 
 # A line break ends the input unless more of a paste follows within this time.
 _PASTE_SECONDS: Final = 1.0

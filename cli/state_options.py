@@ -16,21 +16,21 @@ import click
 from cli.options import F, Text, remember, settings_of
 from cli.output import print_notice
 from cli.root_selection import locate, selected_backend, selected_difference, selected_name
-from pyengine._variables import read_trimmed
-from pyengine._workflows.terraform.backend_sources import (
+from pyengine.client.terraform.backend_sources import (
     advise_on_backend,
     advise_root_option,
     declared_states,
     describe_difference,
     refuse_computed_address,
 )
-from pyengine._workflows.terraform.flags import ADDED
-from pyengine._workflows.text import TERRAGRUNT_HINT
+from pyengine.client.terraform.flags import ADDED
+from pyengine.client.text import TERRAGRUNT_HINT
 from pyengine.errors import KilolockError
-from pyengine.module_directory import binary_name
+from pyengine.hcl.module_directory import binary_name
 from pyengine.settings import load
 from pyengine.settings.project_file import read_project_file
-from pyengine.state_url import StateUrl, environment_of, names_state
+from pyengine.settings.state_url import StateUrl, environment_of, names_state
+from pyengine.text.pasted import read_trimmed
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -200,7 +200,7 @@ def check_backend(ctx: click.Context) -> None:
 
 
 def _refuse_foreign_environment() -> None:
-    from pyengine._workflows.roots.running.environment import hides_last_init
+    from pyengine.client.roots.running.environment import hides_last_init
 
     if foreign := _foreign_state():
         problem = f"the state {foreign}, which no [[root]] table of this directory names"
@@ -253,7 +253,7 @@ def _foreign_state() -> StateUrl | None:
     """Return the state that the backend would get from a `kl env` for another directory."""
     if not os.environ.get(ADDED):
         return None  # and spare the import
-    from pyengine._workflows.roots.running.environment import find_foreign_state
+    from pyengine.client.roots.running.environment import find_foreign_state
 
     return find_foreign_state(Path.cwd())
 

@@ -7,8 +7,8 @@ from typing import TextIO
 import click
 
 from cli.output import print_notice, print_table
-from pyengine._workflows.reporter import Reporter, RootTable
-from pyengine._workflows.text import escaped
+from pyengine.client.reporter import Reporter, RootTable
+from pyengine.client.text import escaped
 
 
 class Terminal(Reporter):

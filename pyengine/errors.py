@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
-from pyengine._catalog import ERROR_CODES
+from pyengine.facts.generated import ERROR_CODES
 
 EXIT_FAILED: Final = 1
 EXIT_USAGE: Final = 2

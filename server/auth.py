@@ -19,9 +19,9 @@ from sanic import Request
 from pyengine import db
 from pyengine.db import Caller
 from pyengine.errors import KilolockError
-from pyengine.places import Places
 from pyengine.settings import Settings, is_loopback
-from pyengine.state_url import STATES_PATH, UNLOCK_PATH
+from pyengine.settings.state_url import STATES_PATH, UNLOCK_PATH
+from pyengine.store.places import Places
 
 COOKIE: Final = "kilolock_token"  # only the web UI reads it
 EXCHANGE: Final = "/v1/token"

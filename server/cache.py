@@ -11,7 +11,7 @@ from typing import Final
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.places import Places
+from pyengine.store.places import Places
 
 _IDLE_SECONDS: Final = 5
 # With the first filler, they use half of the readers' sessions.

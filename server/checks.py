@@ -11,7 +11,7 @@ import msgspec
 from pyengine import db, install
 from pyengine.db.errors import naming_host
 from pyengine.errors import KilolockError
-from pyengine.query import QueryDoor
+from pyengine.queries.query import QueryDoor
 from pyengine.settings import Settings
 
 Status = Literal["ok", "warning", "critical"]

@@ -14,8 +14,8 @@ from typing import Final
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.places import Places, Work
 from pyengine.settings import Settings
+from pyengine.store.places import Places, Work
 from server import checks
 from server.checks import Check
 

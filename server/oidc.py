@@ -16,9 +16,9 @@ import httpx
 import jwt
 import msgspec
 
-from pyengine._network import CA_ADVICE, client_options, is_untrusted
 from pyengine.errors import KilolockError
-from pyengine.pkce import challenge_of
+from pyengine.network.http_options import CA_ADVICE, client_options, is_untrusted
+from pyengine.network.pkce import challenge_of
 from pyengine.settings import is_loopback
 
 Json = dict[str, Any]

@@ -9,11 +9,14 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, settings
 
-import tests.support.isolation  # noqa: F401 - it must run before the other helpers
+import tests.support.processes.isolation  # noqa: F401 - it must run before the other helpers
 from cli.terminal import Terminal
-from pyengine._workflows.invocation import Invocation
-from tests.support import forking
-from tests.support.clusters import (
+from pyengine.client.invocation import Invocation
+from tests.support.processes import forking
+from tests.support.processes.prerequisites import TERRAFORM
+from tests.support.processes.skips import is_allowed, summary
+from tests.support.project.releases import FULLY_TESTED, LATEST
+from tests.support.servers.clusters import (
     NEWEST,
     VERSIONS,
     Cluster,
@@ -21,12 +24,9 @@ from tests.support.clusters import (
     Database,
     shared_cluster,
 )
-from tests.support.prerequisites import TERRAFORM
-from tests.support.releases import FULLY_TESTED, LATEST
-from tests.support.service import Backend, Server, running_server
-from tests.support.skips import is_allowed, summary
+from tests.support.servers.service import Backend, Server, running_server
 
-pytest_plugins = ["tests.support.time_limits"]
+pytest_plugins = ["tests.support.processes.time_limits"]
 
 # Some tests load gRPC, later ones start programs from the same process: it would remark on each.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")

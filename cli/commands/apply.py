@@ -8,7 +8,7 @@
 
 A scope is the set of resources that a plan may change, chosen with -changed, -f or -target. A
 request or a saved plan without a scope is called plain. A plain apply in a directory without a
-Kilolock backend is passed on to Terraform. The work itself is in _workflows/applying.
+Kilolock backend is passed on to Terraform. The work itself is in client/applying.
 """
 
 from dataclasses import replace
@@ -46,14 +46,14 @@ from cli.commands.terraform_options import (
 )
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json
-from pyengine._workflows.applying import failures, recovery, saved_plan
-from pyengine._workflows.applying.from_file import apply_file
-from pyengine._workflows.applying.from_request import plan_and_apply
-from pyengine._workflows.configuration.expressions import CONFIGURATION
-from pyengine._workflows.conflicts.links import OVERRIDE
-from pyengine._workflows.planning.preparing.missing_init import install_missing
-from pyengine._workflows.planning.request import ALLOW_REVERTS, Request
-from pyengine._workflows.terraform import flags
+from pyengine.client.applying import failures, recovery, saved_plan
+from pyengine.client.applying.from_file import apply_file
+from pyengine.client.applying.from_request import plan_and_apply
+from pyengine.client.configuration.syntax.expressions import CONFIGURATION
+from pyengine.client.conflicts.links import OVERRIDE
+from pyengine.client.planning.preparing.missing_init import install_missing
+from pyengine.client.planning.request import ALLOW_REVERTS, Request
+from pyengine.client.terraform import flags
 from pyengine.errors import KilolockError
 
 # These options switch off a guard, so each apply run records them.

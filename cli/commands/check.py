@@ -2,7 +2,7 @@
 
 A policy is a SQL query on the states of one Kilolock environment, which is a namespace of states.
 Each row that it returns is a violation. With plans, it sees the states as they will be after the
-apply, and only new rows count. _workflows/checking does the work.
+apply, and only new rows count. client/checking does the work.
 
 The command also looks for links, which tie an object of a plan to another state: for example, that
 state uses or manages an object that the plan destroys.
@@ -22,23 +22,23 @@ from cli.calls import call, invocation_of
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
 from cli.state_options import has_state_option, refuse_root, slice_of, state_option
-from pyengine import textfile
-from pyengine._policies.messages import Policy
-from pyengine._workflows.checking.given_plans import (
+from pyengine.client.checking.given_plans import (
     GivenPlan,
     compare_with_state,
     find_configuration,
     find_state,
     read_configuration,
 )
-from pyengine._workflows.checking.run import Checked, Users, check_states
-from pyengine._workflows.conflicts import links
-from pyengine._workflows.planning.reporting.summary import as_markdown
-from pyengine._workflows.policies.plan_json import parse_plan
-from pyengine._workflows.policies.report import Report
-from pyengine._workflows.text import escaped
+from pyengine.client.checking.run import Checked, Users, check_states
+from pyengine.client.conflicts import links
+from pyengine.client.planning.reporting.summary import as_markdown
+from pyengine.client.policies.plan_json import parse_plan
+from pyengine.client.policies.report import Report
+from pyengine.client.text import escaped
 from pyengine.errors import EXIT_FAILED
-from pyengine.wording import count
+from pyengine.policies.messages import Policy
+from pyengine.text import textfile
+from pyengine.text.wording import count
 
 _EXIT_VIOLATIONS: Final = 3  # 2 means wrong usage
 

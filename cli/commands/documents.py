@@ -18,11 +18,11 @@ from cli.calls import rows_or_warn, use
 from cli.options import VERSION, VERSIONS, Command, format_of, shared_options
 from cli.output import print_json, print_notice, title
 from cli.state_options import slice_of, slice_option, state_argument, state_option
-from pyengine import textfile
-from pyengine._workflows.client import ServerClient, decode, require_storable_size
-from pyengine._workflows.text import cell
+from pyengine.client.connections import ServerClient, decode, require_storable_size
+from pyengine.client.text import cell
 from pyengine.errors import KilolockError
-from pyengine.wording import count
+from pyengine.text import textfile
+from pyengine.text.wording import count
 
 # Reading a smaller file costs less than asking the server for its limit.
 _LARGE_BYTES: Final = 16 << 20

@@ -1,4 +1,4 @@
-"""kl state edit: change the attributes of one instance. _workflows/editing has the steps."""
+"""kl state edit: change the attributes of one instance. client/editing has the steps."""
 
 import shlex
 from typing import Any, BinaryIO
@@ -12,12 +12,12 @@ from cli.commands.history import change_cells
 from cli.options import Command, format_of, shared_options
 from cli.output import print_json, print_list, print_notice, print_table
 from cli.state_options import ADDRESS, slice_of, state_option
-from pyengine import textfile
-from pyengine._workflows.editing import json_text, protocol
-from pyengine._workflows.editing.attributes import attributes_of, with_attributes
-from pyengine._workflows.editing.protocol import Reading
-from pyengine._workflows.text import cell
+from pyengine.client.editing import json_text, protocol
+from pyengine.client.editing.attributes import attributes_of, with_attributes
+from pyengine.client.editing.protocol import Reading
+from pyengine.client.text import cell
 from pyengine.errors import KilolockError
+from pyengine.text import textfile
 
 
 @click.command(cls=Command)

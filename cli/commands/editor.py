@@ -18,9 +18,9 @@ from pathlib import Path
 import click
 
 from cli.output import print_notice
-from pyengine import textfile
-from pyengine._workflows.editing import json_text
+from pyengine.client.editing import json_text
 from pyengine.errors import KilolockError
+from pyengine.text import textfile
 
 
 @contextmanager

@@ -2,7 +2,7 @@
 
 One directory can have several states, such as prod and staging. A [[root]] table of .kl.toml gives
 each a name, a state and variables. Terraform learns of these through environment variables, which
-_workflows/roots/running/environment.py computes: `entering` returns the changes that select a root,
+client/roots/running/environment.py computes: `entering` returns the changes that select a root,
 and `leaving` those that undo an earlier `kl env`. -root makes the changes in this process, and `kl
 env` prints them as shell commands.
 """
@@ -25,13 +25,13 @@ from cli.options import Command, F
 from cli.output import print_notice
 from cli.root_selection import locate, required_name, root_names, selected_name, use_environment
 from cli.state_options import add_root_option
-from pyengine._workflows.roots.running import environment
-from pyengine._workflows.terraform.flags import ADDED
+from pyengine.client.roots.running import environment
+from pyengine.client.terraform.flags import ADDED
 from pyengine.errors import KilolockError
-from pyengine.wording import listed
+from pyengine.text.wording import listed
 
 if TYPE_CHECKING:
-    from pyengine._workflows.roots.root import DiscoveredRoot
+    from pyengine.client.roots.root import DiscoveredRoot
 
 # In `ctx.meta`, the root of `kl refresh -root` if it still has its old backend. It is not opened.
 UNSWITCHED: Final = "kilolock.unswitched"
@@ -107,9 +107,9 @@ def env(ctx: click.Context, name: str | None) -> None:
 
 def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> environment.Changes:
     """Initialize the selected root, and return the changes that enter its environment."""
-    from pyengine._workflows.roots.discovering.repository import Repository
-    from pyengine._workflows.roots.discovering.servers import Servers
-    from pyengine._workflows.roots.running.opening import open_root, prepare_environment
+    from pyengine.client.roots.discovering.repository import Repository
+    from pyengine.client.roots.discovering.servers import Servers
+    from pyengine.client.roots.running.opening import open_root, prepare_environment
 
     name = required_name(ctx)
     servers = Servers(invocation_of(ctx), backend_options(ctx), runs_terraform=True)
@@ -138,7 +138,7 @@ def _open(ctx: click.Context, flags: list[str], *, for_shell: bool = False) -> e
 
 def _find_unswitched(ctx: click.Context) -> "DiscoveredRoot | None":
     """Return the selected root, if its state may be mirrored."""
-    from pyengine._workflows.roots.discovering.discovery import Discovery
+    from pyengine.client.roots.discovering.discovery import Discovery
 
     name, here = selected_name(ctx), Path.cwd()
     if name not in root_names():

@@ -12,8 +12,8 @@ import click
 from cli.calls import call, read_incomplete_notices
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import print_json, print_notice, print_table
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.text import escaped
+from pyengine.client.configuration.syntax.addresses import node_of
+from pyengine.client.text import escaped
 from pyengine.errors import KilolockError
 
 

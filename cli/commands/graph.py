@@ -13,7 +13,7 @@ from cli.calls import call
 from cli.options import Command, format_of, with_formats
 from cli.output import print_json
 from cli.state_options import ADDRESS, state_of, state_option
-from pyengine._workflows.text import escaped
+from pyengine.client.text import escaped
 
 _MERMAID_ESCAPES: Final = str.maketrans({'"': "#quot;", "<": "#lt;", ">": "#gt;", "#": "#35;"})
 

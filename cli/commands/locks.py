@@ -15,7 +15,7 @@ from cli.calls import call
 from cli.options import TEXT, Command, Seconds, format_of, shared_options
 from cli.output import print_json, print_notice
 from cli.state_options import STATE, has_state_option, slice_of, state_option
-from pyengine._workflows.text import cell, local_time
+from pyengine.client.text import cell, local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
 
 # A row of kl.lock_manually, or of the functions for all states.

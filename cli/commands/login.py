@@ -15,9 +15,8 @@ import click
 from cli.calls import invocation_of
 from cli.options import TEXT, Command
 from cli.output import print_notice
-from pyengine._workflows import client
-from pyengine._workflows.client import identity, sign_in_expiry
-from pyengine._workflows.text import cell, local_time
+from pyengine.client.connections import decode, identity, sign_in_expiry
+from pyengine.client.text import cell, local_time
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load, trust
 from pyengine.settings.values import parse_server_url
@@ -157,7 +156,7 @@ def _settings_without_token(server: str) -> Settings:
 
 def _exchange(ctx: click.Context, settings: Settings, **proof: str) -> Any:  # noqa: ANN401 - any JSON
     connections = invocation_of(ctx).connections
-    return client.decode(connections.use_server(settings, lambda server: server.exchange(proof)))
+    return decode(connections.use_server(settings, lambda server: server.exchange(proof)))
 
 
 COMMANDS: Final[tuple[click.Command, ...]] = (login, logout, token)

@@ -1,7 +1,7 @@
 """The group kl migrate, and its commands `from` (import) and `to` (export).
 
 Both open a *store*, the bucket or directory with the state files, and pass it with their options to
-_workflows/migration. `migrate_report` prints the results. `migrate_switch` has the third command.
+client/migration. `migrate_report` prints the results. `migrate_switch` has the third command.
 """
 
 from typing import Any, Final
@@ -17,10 +17,10 @@ from cli.commands.migrate_options import (
 from cli.commands.migrate_report import print_import, print_totals
 from cli.commands.migrate_switch import switch
 from cli.options import TEXT, Group, shared_options
-from pyengine._workflows.migration.copies import read_copies
-from pyengine._workflows.migration.exporting import export_states
-from pyengine._workflows.migration.importing import Importer
-from pyengine._workflows.migration.sources.opening import open_source, open_store
+from pyengine.client.migration.copies import read_copies
+from pyengine.client.migration.exporting import export_states
+from pyengine.client.migration.importing import Importer
+from pyengine.client.migration.sources.opening import open_source, open_store
 
 
 @click.group(cls=Group)

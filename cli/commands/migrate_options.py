@@ -7,13 +7,13 @@ from typing import Any, Final
 import click
 
 from cli.options import TEXT, F, settings_of
-from pyengine._workflows.migration.batch import Batch
-from pyengine._workflows.migration.sources.store import StateSource
-from pyengine._workflows.migration.transfer import TransferResult
-from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.text import escaped
-from pyengine.state_url import shown_server
-from pyengine.wording import count
+from pyengine.client.migration.batch import Batch
+from pyengine.client.migration.sources.store import StateSource
+from pyengine.client.migration.transfer import TransferResult
+from pyengine.client.reporter import Reporter
+from pyengine.client.text import escaped
+from pyengine.settings.state_url import shown_server
+from pyengine.text.wording import count
 
 # The options of imports and exports.
 _OPTIONS: Final = (

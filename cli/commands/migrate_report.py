@@ -14,17 +14,17 @@ from cli.calls import read_incomplete_notices
 from cli.commands.migrate_options import server_url
 from cli.options import format_of
 from cli.output import print_json, print_notice, print_table
-from pyengine._workflows.migration.batch import Batch
-from pyengine._workflows.migration.copies import Copy, probably_abandoned
-from pyengine._workflows.migration.importing import Importer
-from pyengine._workflows.migration.remarks import Topic
-from pyengine._workflows.migration.sources.kinds import GITLAB, TFE, kind_at
-from pyengine._workflows.migration.sources.store import NO_HISTORY, split_name, state_url
-from pyengine._workflows.migration.transfer import TransferResult
-from pyengine._workflows.text import escaped
+from pyengine.client.migration.batch import Batch
+from pyengine.client.migration.copies import Copy, probably_abandoned
+from pyengine.client.migration.importing import Importer
+from pyengine.client.migration.remarks import Topic
+from pyengine.client.migration.sources.kinds import GITLAB, TFE, kind_at
+from pyengine.client.migration.sources.store import NO_HISTORY, split_name, state_url
+from pyengine.client.migration.transfer import TransferResult
+from pyengine.client.text import escaped
 from pyengine.errors import EXIT_FAILED, KilolockError
-from pyengine.state_url import environment_prefix
-from pyengine.wording import count, listed
+from pyengine.settings.state_url import environment_prefix
+from pyengine.text.wording import count, listed
 
 _BACKEND_SETTINGS: Final = """
 Backend settings for {name}; for another state, change the name:

@@ -1,6 +1,6 @@
 """The command kl migrate switch, which rewrites a repository to use the imported states.
 
-It reads the server's records of the imports, lets _workflows/migration/switch plan the edits, and
+It reads the server's records of the imports, lets client/migration/switch plan the edits, and
 saves them. `migrate_switch_report` prints the result.
 """
 
@@ -16,12 +16,12 @@ from cli.commands.migrate_options import name_prefixes, server_url
 from cli.commands.migrate_switch_report import print_switch, report_of
 from cli.options import TEXT, Command, format_of, settings_of, shared_options
 from cli.output import print_json
-from pyengine._workflows.migration.records import read_backend_states, record_switches
+from pyengine.client.migration.records import read_backend_states, record_switches
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.settings.values import invalid
 
 if TYPE_CHECKING:
-    from pyengine._workflows.migration.switch.imports import Imports
+    from pyengine.client.migration.switch.imports import Imports
 
 
 @click.command("switch", cls=Command)
@@ -99,9 +99,9 @@ def switch(
       kl migrate switch . -backend-config 'key={dir}/{env}.tfstate'
       kl migrate switch . -var 'environment={env}' -var-file 'environments/{env}.tfvars'
     """
-    from pyengine._workflows.migration.switch.options import SwitchOptions
-    from pyengine._workflows.migration.switch.repository import Switch
-    from pyengine._workflows.terraform.binary import find_binary
+    from pyengine.client.migration.switch.options import SwitchOptions
+    from pyengine.client.migration.switch.repository import Switch
+    from pyengine.client.terraform.binary import find_binary
 
     options = SwitchOptions(
         directory.resolve(), backend_config, var, var_file, name, edit_generated
@@ -128,7 +128,7 @@ def switch(
 
 def _read_imports(ctx: click.Context, prefix: Sequence[str]) -> "Imports":
     """Read the server's records of the imports that -prefix selects. Fail if there are none."""
-    from pyengine._workflows.migration.switch.imports import Imports
+    from pyengine.client.migration.switch.imports import Imports
 
     if not (server := server_url(ctx)):
         raise invalid("backend blocks need the URL of a server; set KL_STATE_URL or -state-url")

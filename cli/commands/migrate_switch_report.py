@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 import click
 
-from pyengine._workflows.migration.switch.unswitched import NEXT_STEPS, UnswitchedBlock
-from pyengine._workflows.text import escaped
-from pyengine.wording import count, listed
+from pyengine.client.migration.switch.unswitched import NEXT_STEPS, UnswitchedBlock
+from pyengine.client.text import escaped
+from pyengine.text.wording import count, listed
 
 if TYPE_CHECKING:
-    from pyengine._workflows.migration.switch.repository import Switch
+    from pyengine.client.migration.switch.repository import Switch
 
 _AFTER_SWITCH: Final = """
 Before you merge, stop applies and any scheduled import, and repeat `kl migrate from` for each

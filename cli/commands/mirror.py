@@ -12,17 +12,17 @@ from cli.commands.migrate_options import batch_of, import_options, server_url
 from cli.commands.migrate_report import print_totals, read_gaps, warn_of_pulled_states
 from cli.options import TEXT, Command, format_of, settings_of, shared_options, trim_url
 from cli.output import print_notice
-from pyengine._workflows.migration.batch import Batch
-from pyengine._workflows.migration.failures import announce_failure
-from pyengine._workflows.migration.importing import Importer
-from pyengine._workflows.migration.mirroring import update_mirror
-from pyengine._workflows.migration.remarks import Remark, Topic
-from pyengine._workflows.migration.sources.opening import open_source
-from pyengine._workflows.migration.transfer import TransferResult
-from pyengine._workflows.reporter import Reporter
-from pyengine._workflows.text import escaped
+from pyengine.client.migration.batch import Batch
+from pyengine.client.migration.failures import announce_failure
+from pyengine.client.migration.importing import Importer
+from pyengine.client.migration.mirroring import update_mirror
+from pyengine.client.migration.remarks import Remark, Topic
+from pyengine.client.migration.sources.opening import open_source
+from pyengine.client.migration.transfer import TransferResult
+from pyengine.client.reporter import Reporter
+from pyengine.client.text import escaped
 from pyengine.errors import EXIT_FAILED, KilolockError
-from pyengine.wording import count
+from pyengine.text.wording import count
 
 _QUERY: Final = "select account, type, count(*) from inventory group by 1, 2 order by 3 desc"
 # These remarks are about files that have no state.

@@ -15,9 +15,9 @@ from cli.calls import call
 from cli.options import TEXT, Command, format_of, shared_options
 from cli.output import kl_command, print_json, print_notice
 from cli.state_options import slice_of, slice_option, state_option
-from pyengine._workflows.text import cell, encode_json, escaped
+from pyengine.client.text import cell, encode_json, escaped
 from pyengine.errors import KilolockError
-from pyengine.wording import listed
+from pyengine.text.wording import listed
 
 
 class _Output(Struct):

@@ -39,20 +39,20 @@ from cli.commands.terraform_options import (
 )
 from cli.options import F
 from cli.output import print_notice
-from pyengine._workflows.applying.plan_and_save import plan_and_save
-from pyengine._workflows.configuration.addresses import parse_target
-from pyengine._workflows.planning.preparing.missing_init import install_missing
-from pyengine._workflows.planning.preparing.terragrunt import require_unit_arguments
-from pyengine._workflows.planning.request import Request
-from pyengine._workflows.planning.rounds.foreground import run_command
-from pyengine._workflows.planning.rounds.one_round import CHANGES
-from pyengine._workflows.planning.rounds.relaying import texts_of_file
-from pyengine._workflows.terraform import flags
-from pyengine._workflows.terraform.backend import RECORD
-from pyengine._workflows.terraform.backend_sources import advise_on_backend
-from pyengine.backend_block import written_backend
+from pyengine.client.applying.plan_and_save import plan_and_save
+from pyengine.client.configuration.syntax.addresses import parse_target
+from pyengine.client.planning.preparing.missing_init import install_missing
+from pyengine.client.planning.preparing.terragrunt import require_unit_arguments
+from pyengine.client.planning.request import Request
+from pyengine.client.planning.rounds.foreground import run_command
+from pyengine.client.planning.rounds.one_round import CHANGES
+from pyengine.client.planning.rounds.relaying import texts_of_file
+from pyengine.client.terraform import flags
+from pyengine.client.terraform.backend import RECORD
+from pyengine.client.terraform.backend_sources import advise_on_backend
 from pyengine.errors import EXIT_FAILED
-from pyengine.module_directory import configuration_files
+from pyengine.hcl.module_directory import configuration_files
+from pyengine.settings.backend_block import written_backend
 
 _SWITCHES: Final = {
     "-with-dependents": "With -f or -target: also plan the blocks that the changes affect.",

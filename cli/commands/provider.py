@@ -27,13 +27,13 @@ from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import kl_command, print_json, print_notice, print_table
 from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_of, state_option
-from pyengine import textfile
-from pyengine._workflows.client import ServerClient
-from pyengine._workflows.text import cell, local_time
+from pyengine.client.connections import ServerClient
+from pyengine.client.text import cell, local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
 from pyengine.provider.address import config_address
 from pyengine.provider.discovery import SearchPath
-from pyengine.wording import count
+from pyengine.text import textfile
+from pyengine.text.wording import count
 
 _source = click.argument("source", type=TEXT)
 _alias = click.option("-alias", metavar="NAME", help="Select the provider block with this alias.")
@@ -149,7 +149,7 @@ def _read_object(file: BinaryIO) -> bytes:
 
 def _configure_all(ctx: click.Context, search_path: tuple[Path, ...]) -> int:
     """Store the provider blocks of the current directory, and report those that fail."""
-    from pyengine._workflows.refreshing.configured.provider_blocks import store_blocks
+    from pyengine.client.refreshing.configured.provider_blocks import store_blocks
 
     state = state_of(ctx)
     problems = store_blocks(
@@ -256,7 +256,7 @@ def verify(
     Examples:
       kl provider verify prod
     """
-    from pyengine._workflows.refreshing.provider_check import check_providers
+    from pyengine.client.refreshing.provider_check import check_providers
 
     state = state_of(ctx, name)
     found = use(
@@ -296,7 +296,7 @@ def import_(ctx: click.Context, file: BinaryIO) -> None:
     Examples:
       kl provider import schemas.json
     """
-    from pyengine._shapes import read_shapes
+    from pyengine.provider.shapes import read_shapes
 
     types = read_shapes(textfile.read_stream(file, code="invalid_request"), file.name)
     imported = call(ctx, "import_provider_schemas", types=types)

@@ -15,18 +15,18 @@ import msgspec
 from cli.calls import invocation_of
 from cli.options import TEXT, Command, exact_option, format_of, settings_of, with_formats
 from cli.output import print_csv, print_lines, print_notice, print_table
-from pyengine import textfile
-from pyengine._query_file import Answer, QueryFile, cells_of
-from pyengine._workflows.client.connections import run
-from pyengine._workflows.client.sql_client import embedded_conninfo
-from pyengine._workflows.invocation import Invocation
-from pyengine._workflows.text import encode_json, escaped
+from pyengine.client.connections.opening import run
+from pyengine.client.connections.sql_client import embedded_conninfo
+from pyengine.client.invocation import Invocation
+from pyengine.client.text import encode_json, escaped
 from pyengine.errors import KilolockError
+from pyengine.queries.query_file import Answer, QueryFile, cells_of
 from pyengine.settings import Settings
-from pyengine.wording import count
+from pyengine.text import textfile
+from pyengine.text.wording import count
 
 if TYPE_CHECKING:
-    from pyengine.query import QueryDoor
+    from pyengine.queries.query import QueryDoor
 
 T = TypeVar("T")
 
@@ -136,7 +136,7 @@ def _run_directly(
     invocation: Invocation, settings: Settings, work: Callable[["QueryDoor"], Awaitable[T]]
 ) -> T:
     """Run a query without a server, as a read-only role."""
-    from pyengine.query import Limits, QueryDoor
+    from pyengine.queries.query import Limits, QueryDoor
 
     async def connected() -> T:
         async with AsyncExitStack() as stack:

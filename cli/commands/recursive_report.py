@@ -7,18 +7,18 @@ import click
 
 from cli.output import print_notice, print_table
 from cli.terminal import Terminal
-from pyengine._workflows.planning.reporting import summary
-from pyengine._workflows.roots.outcome import RootOutcome, Status
-from pyengine._workflows.roots.reviewing.report import (
+from pyengine.client.planning.reporting import summary
+from pyengine.client.roots.outcome import RootOutcome, Status
+from pyengine.client.roots.reviewing.report import (
     DESTROYS,
     IGNORES,
     listed_roots,
     table_of,
 )
-from pyengine._workflows.roots.reviewing.review_file import Review
-from pyengine._workflows.text import escaped
-from pyengine.state_url import name_with_slice
-from pyengine.wording import listed
+from pyengine.client.roots.reviewing.review_file import Review
+from pyengine.client.text import escaped
+from pyengine.settings.state_url import name_with_slice
+from pyengine.text.wording import listed
 
 
 def print_review(review: Review) -> None:

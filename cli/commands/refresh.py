@@ -1,7 +1,7 @@
 """kl refresh: read the current values of a state's resources from their providers.
 
 A refresh (pyengine/refresh) calls the provider plugins directly, and records the changes made
-outside Terraform as drift. pyengine/_workflows/refreshing does the work for one state, for -all and
+outside Terraform as drift. pyengine/client/refreshing does the work for one state, for -all and
 for -recursive.
 """
 
@@ -29,15 +29,15 @@ from cli.commands.terraform_options import (
 from cli.options import Seconds, Time, settings_of, shared_options, trim_url
 from cli.output import print_notice
 from cli.state_options import slice_of, state_argument, state_or_all
-from pyengine import times
-from pyengine._workflows.client import ServerClient, Work
+from pyengine.client.connections import ServerClient, Work
 from pyengine.errors import EXIT_FAILED
 from pyengine.provider.discovery import SearchPath
 from pyengine.refresh.result import Options
+from pyengine.text import times
 
 if TYPE_CHECKING:
-    from pyengine._workflows.refreshing.job import Job
-    from pyengine._workflows.refreshing.summary import RefreshOutcome
+    from pyengine.client.refreshing.job import Job
+    from pyengine.client.refreshing.summary import RefreshOutcome
 
 
 def _check_regions(
@@ -170,7 +170,7 @@ def refresh(
       kl refresh -all -only prod                 # the states prod and prod/...
       kl refresh -recursive -unmanaged           # then see kl unmanaged
     """
-    from pyengine._workflows.refreshing.job import Job
+    from pyengine.client.refreshing.job import Job
 
     is_named = name is not None or "state" in ctx.ensure_object(dict)
     has_root_option = SELECTED in ctx.meta or UNSWITCHED in ctx.meta
@@ -205,8 +205,8 @@ def _refresh_roots(
     ctx: click.Context, search_path: tuple[Path, ...], options: Options, jobs: int
 ) -> list["RefreshOutcome"]:
     """Refresh each selected root module in a process of its own."""
-    from pyengine._workflows.refreshing.every_root import refresh_every_root, summarize_root
-    from pyengine._workflows.refreshing.mirrored import MirroredRoots
+    from pyengine.client.refreshing.every_root import refresh_every_root, summarize_root
+    from pyengine.client.refreshing.mirrored import MirroredRoots
 
     with opened_repository(ctx, flags_of(ctx), with_unswitched=True) as repository:
         mirrored = MirroredRoots(
@@ -223,7 +223,7 @@ def _refresh_all(
     ctx: click.Context, search_path: tuple[Path, ...], options: Options, older_than: str, jobs: int
 ) -> list["RefreshOutcome"]:
     """Refresh all states, or those that -only selects, without their root modules."""
-    from pyengine._workflows.refreshing.every_state import refresh_every_state
+    from pyengine.client.refreshing.every_state import refresh_every_state
 
     search = SearchPath.from_environment(search_path)
     return refresh_every_state(
@@ -256,7 +256,7 @@ def _refresh_one(
 ) -> int:
     """Refresh one state, print the report, and return the exit status."""
     from cli.commands.refresh_report import print_report, progress_bar
-    from pyengine._workflows.refreshing import one_state
+    from pyengine.client.refreshing import one_state
 
     def connect(work: Work[Any]) -> Any:  # noqa: ANN401 - the result of `work`
         async def reporting_cancellation(client: ServerClient) -> Any:  # noqa: ANN401

@@ -17,14 +17,14 @@ import msgspec
 
 from cli.options import format_of
 from cli.output import print_json, print_list, print_notice, print_pairs, print_table
-from pyengine._workflows.refreshing.summary import (
+from pyengine.client.refreshing.summary import (
     RefreshSummary,
     describe_superseded,
     merged,
 )
-from pyengine._workflows.text import cell
+from pyengine.client.text import cell
 from pyengine.refresh.result import Progress, Result
-from pyengine.wording import count, listed, one_line
+from pyengine.text.wording import count, listed, one_line
 
 
 def print_report(ctx: click.Context, result: Result) -> None:

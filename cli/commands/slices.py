@@ -13,8 +13,8 @@ from cli.calls import call, rows_or_warn
 from cli.options import TEXT, Group, format_of, shared_options
 from cli.output import print_json, print_table
 from cli.state_options import ADDRESS, state_argument, state_of, state_option
-from pyengine._workflows.text import cell
-from pyengine.wording import count
+from pyengine.client.text import cell
+from pyengine.text.wording import count
 
 
 @click.group("slice", cls=Group)

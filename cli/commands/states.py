@@ -23,8 +23,8 @@ from cli.output import (
 )
 from cli.root_selection import selected_name
 from cli.state_options import state_argument, state_or_all
-from pyengine._workflows.text import local_time, name_part
-from pyengine.wording import age, ago, count
+from pyengine.client.text import local_time, name_part
+from pyengine.text.wording import age, ago, count
 
 
 @click.command("list", cls=Command)
@@ -197,8 +197,8 @@ def _comparison(source: dict[str, Any]) -> str:
 
 def _warn_if_unfinished(root: str | None) -> None:
     """Print a notice if a `kl plan` or `kl apply` in this directory was interrupted."""
-    from pyengine._workflows.planning.preparing.runs import ERRORED, is_applying, unfinished_runs
-    from pyengine.module_directory import data_directory
+    from pyengine.client.planning.preparing.runs import ERRORED, is_applying, unfinished_runs
+    from pyengine.hcl.module_directory import data_directory
 
     directory = Path.cwd()
     data = data_directory(directory)

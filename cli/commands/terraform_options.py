@@ -21,15 +21,15 @@ import click
 from cli.calls import invocation_of
 from cli.options import Command, F, actor_option, settings_of
 from cli.state_options import check_backend
-from pyengine._workflows.terraform.binary import TerraformBinary, find_binary
-from pyengine._workflows.terraform.flags import from_environment, is_on
+from pyengine.client.terraform.binary import TerraformBinary, find_binary
+from pyengine.client.terraform.flags import from_environment, is_on
 from pyengine.errors import KilolockError
 from pyengine.settings import Settings, load
+from pyengine.settings.state_url import StateUrl, shown_server
 from pyengine.settings.trust import same_server
-from pyengine.state_url import StateUrl, shown_server
 
 if TYPE_CHECKING:
-    from pyengine._workflows.planning.preparing.root_module import RootModule
+    from pyengine.client.planning.preparing.root_module import RootModule
 
 # Flags that are passed to Terraform unchanged, each with its metavar and its help.
 # A flag without a metavar takes no value. The metavar "false" marks an optional boolean value.
@@ -224,7 +224,7 @@ def binary_of(ctx: click.Context) -> TerraformBinary:
 
 def initialize(ctx: click.Context) -> None:
     """Run the first `init` of the current directory, if its backend block is for Kilolock."""
-    from pyengine._workflows.planning.preparing.missing_init import initialize_checkout
+    from pyengine.client.planning.preparing.missing_init import initialize_checkout
 
     reporter = invocation_of(ctx).reporter
     initialize_checkout(reporter, Path.cwd(), started_in(ctx), backend_options(ctx), flags_of(ctx))
@@ -232,7 +232,7 @@ def initialize(ctx: click.Context) -> None:
 
 def root_module_of(ctx: click.Context) -> "RootModule":
     """Return the root module in the current directory. Its runs end with the command."""
-    from pyengine._workflows.planning.preparing.root_module import RootModule
+    from pyengine.client.planning.preparing.root_module import RootModule
 
     if SELECTED in ctx.meta:
         return cast("RootModule", ctx.meta[SELECTED])

@@ -17,11 +17,11 @@ from cli.calls import call
 from cli.options import TEXT, F, ListGroup, exact_option, format_of, shared_options, with_formats
 from cli.output import print_csv, print_json, print_notice, print_table
 from cli.state_options import add_root_option, has_state_option, selected_environment
-from pyengine._workflows.refreshing.coverage import describe_count
-from pyengine._workflows.text import local_time
+from pyengine.client.refreshing.coverage import describe_count
+from pyengine.client.text import local_time
 from pyengine.errors import EXIT_FAILED, KilolockError
-from pyengine.quoting import quoted
-from pyengine.wording import ago, count
+from pyengine.hcl.quoting import quoted
+from pyengine.text.wording import ago, count
 
 # A row of a function's result.
 Row = dict[str, Any]

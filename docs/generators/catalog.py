@@ -1,4 +1,4 @@
-"""Write pyengine/_catalog.py from the views and functions of a new database (`make docs`)."""
+"""Write pyengine/facts/generated.py from a new database (`make docs`)."""
 
 import json
 from collections.abc import Iterable
@@ -6,9 +6,9 @@ from pathlib import Path
 
 from psycopg.rows import dict_row
 
-from tests.support.clusters import Database, running_cluster
+from tests.support.servers.clusters import Database, running_cluster
 
-MODULE = Path(__file__).parents[2] / "pyengine" / "_catalog.py"
+MODULE = Path(__file__).parents[2] / "pyengine" / "facts" / "generated.py"
 _HEADER = '''"""The facts from sql/functions that Python needs without a call of the database.
 
 `make docs` writes this file. Do not edit it: change a function's tags (sql/README.md), the view
@@ -24,7 +24,7 @@ _SETS = (
     ("REPORTS", "is_report", "The read-only functions that no plan, apply or refresh needs."),
     ("LOCK_THE_STATE", "locks_state", "The functions that always lock the state that they name."),
 )
-# The arguments of kl_internal.name_pattern that pyengine/_secret_names.py uses.
+# The arguments of kl_internal.name_pattern that pyengine/facts/secret_names.py uses.
 _KINDS_OF_NAMES = (
     "address", "core", "doubtful", "identifier", "key", "label", "locator", "mention", "password",
     "secret", "variant",

@@ -5,9 +5,9 @@ from pathlib import Path
 from playwright.sync_api import sync_playwright
 
 from examples.sample.recording import replay
-from tests.support.browsing import launch
-from tests.support.clusters import running_cluster
-from tests.support.service import running_server
+from tests.support.servers.browsing import launch
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import running_server
 
 DIRECTORY = Path(__file__).parents[1] / "pictures"
 PICTURES = {

@@ -8,7 +8,7 @@ from psycopg.rows import namedtuple_row
 
 from docs.generators.functions import Function, group_by_task, read_functions, signature
 from server.web.view_list import VIEWS, group_views
-from tests.support.clusters import Database, running_cluster
+from tests.support.servers.clusters import Database, running_cluster
 
 _REFERENCE = Path(__file__).parents[1] / "reference"
 ANALYSTS_PAGE = _REFERENCE / "views-and-functions.md"

@@ -18,7 +18,7 @@ from typing import Any, Final
 from psycopg import Connection
 
 from pyengine.install import tree
-from tests.support.clusters import Database, running_cluster
+from tests.support.servers.clusters import Database, running_cluster
 
 FILE: Final = Path(__file__).parents[1] / "reference/tables.sql"
 REPLACEMENTS: Final = Path(__file__).with_name("table_comments.toml")

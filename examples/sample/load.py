@@ -12,8 +12,8 @@ from typing import Final
 
 from examples.sample.recording import BUCKET, replay
 from pyengine import db, embedded, install, settings
-from pyengine._typed_views import renew_views
 from pyengine.errors import KilolockError
+from pyengine.install.typed_views import renew_views
 
 _INTRODUCTION: Final = """
 The states named sample/* are a sample: an invented company with two AWS accounts.

@@ -26,11 +26,11 @@ import msgspec
 from examples.sample.by_hand import change_by_hand
 from examples.sample.proxy import Proxy, running_proxy
 from examples.sample.recording import ACTOR, FILE, Recording, Request, Version, import_versions
-from tests.support.cloud import PROVIDER, find_mirror, running_cloud
-from tests.support.clusters import Cluster, running_cluster
-from tests.support.company import cloud_variables
-from tests.support.service import Server, running_server
-from tests.support.terraform import environment
+from tests.support.clouds.cloud import PROVIDER, find_mirror, running_cloud
+from tests.support.modules.company import cloud_variables
+from tests.support.modules.terraform import environment
+from tests.support.servers.clusters import Cluster, running_cluster
+from tests.support.servers.service import Server, running_server
 
 _HISTORY: Final = Path(__file__).with_name("history")
 _USUAL_URL: Final = "http://127.0.0.1:8080"

@@ -15,7 +15,7 @@ from urllib.parse import quote
 import httpx
 import msgspec
 
-from pyengine.origin import Origin
+from pyengine.store.origin import Origin
 
 FILE: Final = Path(__file__).with_name("recording.json.gz")
 ACTOR: Final = "ci@sample"

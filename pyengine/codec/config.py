@@ -10,10 +10,10 @@ from typing import Any
 
 import msgpack
 
-from pyengine._secret_names import SECRET, secrecy
 from pyengine.codec.schema import Attribute, NestedBlock, SchemaBlock, object_type, read_schema
 from pyengine.codec.text import CodecError, read_json
-from pyengine.wording import count
+from pyengine.facts.secret_names import SECRET, secrecy
+from pyengine.text.wording import count
 
 
 class ProviderConfig:

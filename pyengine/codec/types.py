@@ -22,7 +22,7 @@ from pyengine.codec.text import (
     wire_number,
     write_json,
 )
-from pyengine.wording import listed
+from pyengine.text.wording import listed
 
 Convert = Callable[[Any], Any]
 

@@ -9,7 +9,7 @@ import psycopg
 
 from pyengine.db.errors import CONFLICTS
 from pyengine.errors import KilolockError
-from pyengine.retrying import retry_async
+from pyengine.network.retrying import retry_async
 
 if TYPE_CHECKING:
     from tenacity import RetryCallState

@@ -25,8 +25,7 @@ from typing import Any, Final
 import psycopg
 from psycopg.conninfo import make_conninfo
 
-from pyengine import programs
-from pyengine.embedded import guard, system_user
+from pyengine.embedded import guard, programs, system_user
 from pyengine.errors import KilolockError
 
 DATABASE: Final = "kilolock"

@@ -17,10 +17,11 @@ from uuid import UUID
 
 import psycopg
 
-from pyengine import db, statefile, states
+from pyengine import db, statefile
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from pyengine.wording import count
+from pyengine.store import states
+from pyengine.text.wording import count
 
 # copy_tables fills the tables as this many migrations leave them.
 MIGRATIONS: Final = 6

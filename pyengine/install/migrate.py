@@ -16,8 +16,8 @@ import psycopg
 from pyengine import db
 from pyengine.db.retry import Failure, is_conflict, retried
 from pyengine.errors import KilolockError
-from pyengine.install import _blockers, _catalog, _targets, format_1, tree
-from pyengine.install._targets import Target
+from pyengine.install import blockers, databases, format_1, provider_catalog, tree
+from pyengine.install.databases import Target
 from pyengine.install.roles import prepare
 from pyengine.install.tree import SqlTree, Statement
 
@@ -53,8 +53,8 @@ async def migrate(
     files = tree.load() if sql is None else sql
     statements = tree.order(files.functions)
     async with AsyncExitStack() as stack:
-        main = Target(await stack.enter_async_context(await _targets.connect(conninfo)))
-        others, skipped = await _targets.connect_others(stack, main, conninfo, files)
+        main = Target(await stack.enter_async_context(await databases.connect(conninfo)))
+        others, skipped = await databases.connect_others(stack, main, conninfo, files)
         targets = [main, *others]
         try:
             outcome = await retried(
@@ -67,10 +67,10 @@ async def migrate(
                 raise
             raise _failed(
                 f"other sessions kept Kilolock's tables or views locked for {wait_seconds} s."
-                f" Nothing was changed. {await _targets.advise(targets)}",
+                f" Nothing was changed. {await databases.advise(targets)}",
                 exc.sqlstate,
             ) from exc
-        warnings = (*skipped, *await _targets.find_missing(main))
+        warnings = (*skipped, *await databases.find_missing(main))
         return msgspec.structs.replace(outcome, warnings=warnings)
 
 
@@ -79,8 +79,8 @@ async def _upgrade(
 ) -> Outcome:
     """Make one attempt in all databases. Return the outcome of the first, which is the main one."""
     for target in targets:
-        target.holders.update(await _blockers.find_holders(target.conn))
-    async with _targets.transactions(targets):
+        target.holders.update(await blockers.find_holders(target.conn))
+    async with databases.transactions(targets):
         advice = [await _begin(target.conn, sql, lock_timeout_ms) for target in targets]
         if len(targets) > 1:
             await _lock_all(targets, sql)
@@ -103,15 +103,15 @@ async def _lock_all(targets: Sequence[Target], sql: SqlTree) -> None:
     """Take the locks in all databases. The main one is first, as for a query of all states."""
     needs = [(target.conn, await _is_migrating(target.conn, sql)) for target in targets]
     for conn, with_tables in needs:  # so that no database is locked while another one is busy
-        await _blockers.outwait_readers(conn, with_tables=with_tables)
+        await blockers.outwait_readers(conn, with_tables=with_tables)
     for conn, with_tables in needs:
-        await _blockers.take_locks(conn, with_tables=with_tables)
+        await blockers.take_locks(conn, with_tables=with_tables)
 
 
 def _is_contention(failure: Failure) -> bool:
     """Return whether another session caused an error, so that a later attempt may succeed."""
     is_race = any(race in str(failure) for race in _RACES)
-    return is_race or is_conflict(failure) or failure.sqlstate == _blockers.LOCK_TIMEOUT
+    return is_race or is_conflict(failure) or failure.sqlstate == blockers.LOCK_TIMEOUT
 
 
 async def _begin(conn: db.Connection, sql: SqlTree, lock_timeout_ms: int) -> tuple[str, ...]:
@@ -146,7 +146,7 @@ async def _install(conn: db.Connection, sql: SqlTree, statements: list[Statement
     )
     is_new_release = bool(applied or deployed.rowcount)
     if is_new_release:  # before any history is recorded
-        await _catalog.install_computed(conn)
+        await provider_catalog.install_computed(conn)
     if is_format_1:
         await format_1.copy_versions(conn)
     elif "0009_masking" in applied and "0001_schemas" not in applied:
@@ -196,7 +196,7 @@ async def _renew_derived(conn: db.Connection, *, gains_shapes: bool) -> None:
         "insert into kl_internal.claim_backlog (state_id, environment_id, first_no)"
         " select state.id, state.environment_id, 1 from kl_internal.states as state"
     )
-    await _catalog.install(conn)
+    await provider_catalog.install(conn)
     if gains_shapes:
         await conn.execute("select kl_internal.flag_stored_untraced()")
         await conn.execute(  # also for the types that the catalog lacks
@@ -263,7 +263,7 @@ async def _apply_migrations(conn: db.Connection, sql: SqlTree) -> tuple[str, ...
     ours = {PurePath(file).stem: file for file in migrations}
     ledger: dict[str, str] = {}
     if await db.fetch_value(conn, "select to_regclass('kl_internal.migrations') is not null"):
-        await _blockers.take_locks(conn, with_tables=await _is_migrating(conn, sql))
+        await blockers.take_locks(conn, with_tables=await _is_migrating(conn, sql))
         ledger = await _read_ledger(conn)  # another installer may have finished meanwhile
         await _check_release(conn, sql, ledger)
     for name in sorted(ledger.keys() - ours.keys()):

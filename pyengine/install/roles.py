@@ -6,7 +6,7 @@ import psycopg
 
 from pyengine.db import Connection
 from pyengine.errors import KilolockError
-from pyengine.programs import SUPPORTED
+from pyengine.facts.postgresql import SUPPORTED
 
 
 async def prepare(conn: Connection, query: str) -> tuple[str, ...]:

@@ -7,12 +7,12 @@ from typing import Final
 
 from msgspec import Struct
 
-from pyengine import hcl
 from pyengine.errors import KilolockError
-from pyengine.provider._cli_files import find_cli_files
+from pyengine.hcl import literals
 from pyengine.provider.address import parse_source
+from pyengine.provider.cli_files import find_cli_files
 from pyengine.provider.errors import ProviderError
-from pyengine.textfile import read_text
+from pyengine.text.textfile import read_text
 
 _VARIABLE: Final = re.compile(r"\$(?:(\w+)|\{(\w+)\})")
 
@@ -50,14 +50,14 @@ def find_plugin_cache(environ: Mapping[str, str], home: str, *, tofu: bool) -> s
     return next(filter(None, _caches(_read_files(environ, home, tofu=tofu), environ)), None)
 
 
-def _caches(config: hcl.Body, environ: Mapping[str, str]) -> list[str]:
+def _caches(config: literals.Body, environ: Mapping[str, str]) -> list[str]:
     return [
         _VARIABLE.sub(lambda name: environ.get(name[1] or name[2], ""), path)
         for path in config.strings("plugin_cache_dir")
     ]
 
 
-def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool | None) -> hcl.Body:
+def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool | None) -> literals.Body:
     """Read the files of Terraform or of OpenTofu.
 
     If `tofu` is None, read every file that either could use.
@@ -65,14 +65,14 @@ def _read_files(environ: Mapping[str, str], home: str, *, tofu: bool | None) -> 
     paths = find_cli_files(
         environ, home, tofu=tofu, about=b"provider_installation|plugin_cache_dir"
     )
-    return hcl.Body([entry for path in paths for entry in _read(path).entries])
+    return literals.Body([entry for path in paths for entry in _read(path).entries])
 
 
-def _read(path: Path) -> hcl.Body:
+def _read(path: Path) -> literals.Body:
     try:
-        return hcl.parse_hcl1(read_text(path), str(path))
+        return literals.parse_hcl1(read_text(path), str(path))
     except FileNotFoundError:
-        return hcl.Body([])
+        return literals.Body([])
     except OSError as exc:
         raise ProviderError("invalid_configuration", f"cannot read {path}: {exc}") from exc
     except KilolockError as exc:

@@ -10,11 +10,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from pyengine import hcl
 from pyengine.errors import KilolockError
-from pyengine.provider._turns import taking_turns
+from pyengine.hcl import literals
 from pyengine.provider.errors import ProviderError
-from pyengine.textfile import read_text
+from pyengine.provider.turns import taking_turns
+from pyengine.text.textfile import read_text
 
 LOCK_FILE: Final = ".terraform.lock.hcl"
 _MOST_HASHES: Final = 1000
@@ -30,7 +30,7 @@ class LockedProvider(Struct, frozen=True):
 def read_lock_file(folder: Path) -> dict[str, LockedProvider] | None:
     """Return the locked providers of a root module by source; None without a lock file."""
     try:
-        file = hcl.parse(read_text(folder / LOCK_FILE), LOCK_FILE)
+        file = literals.parse(read_text(folder / LOCK_FILE), LOCK_FILE)
     except FileNotFoundError:
         return None
     except KilolockError as exc:
@@ -39,7 +39,7 @@ def read_lock_file(folder: Path) -> dict[str, LockedProvider] | None:
         raise ProviderError("invalid_configuration", f"cannot read {LOCK_FILE}: {exc}") from exc
     locked = {}
     for source, body in (entry for block in file.blocks("provider") for entry in block.entries):
-        versions = body.strings("version") if isinstance(body, hcl.Body) else []
+        versions = body.strings("version") if isinstance(body, literals.Body) else []
         if len(versions) != 1:
             raise ProviderError(
                 "invalid_configuration", f"{LOCK_FILE} must have one version for {source}"

@@ -21,8 +21,8 @@ from typing import Final
 import grpc
 from msgspec import Struct
 
-from pyengine._go_programs import log_variable, with_defaults
 from pyengine.provider.errors import ProviderError
+from pyengine.provider.go_programs import log_variable, with_defaults
 
 HANDSHAKE_TIMEOUT: Final = 60.0
 MAGIC_COOKIE: Final = "d602bf8f470bc67ca7faa0386276bbdd4330efaf76d1a219cb4d6991ca9872b2"

@@ -13,8 +13,8 @@ from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.codec.schema import read_schema
 from pyengine.provider.client import Provider, ReadResponse
 from pyengine.provider.errors import Diagnostic, ProviderError
-from pyengine.refresh._accounts import require_same_account, require_same_identity_account
-from pyengine.refresh._second_read import changed_arguments
+from pyengine.refresh.accounts import require_same_account, require_same_identity_account
+from pyengine.refresh.second_read import changed_arguments
 
 _EMPTY: Final = (b"null", b'""', b"[]")
 # An attribute such as "filename" or "output_path", whose value has no root, drive or scheme.

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
-from pyengine.backend_block import backend_settings, connection_settings
+from pyengine.settings.backend_block import backend_settings, connection_settings
+from pyengine.settings.state_url import names_state, on_server
 from pyengine.settings.trust import is_vouched_for, locks_on_server, same_server
-from pyengine.state_url import names_state, on_server
 
 
 def complete_server_url(

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
-from pyengine.state_url import server_of, split
-from pyengine.textfile import read_text
+from pyengine.settings.state_url import server_of, split
+from pyengine.text.textfile import read_text
 
 
 def approved_servers() -> Path:

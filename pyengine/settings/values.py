@@ -3,9 +3,9 @@
 import re
 from typing import Final
 
-from pyengine._variables import trimmed
 from pyengine.errors import KilolockError
-from pyengine.state_url import SERVER_PATH, split
+from pyengine.settings.state_url import SERVER_PATH, split
+from pyengine.text.pasted import trimmed
 
 # Not a URL, or one in which no / or @ in a password ends the user information too early.
 _ONE_LOGIN: Final = re.compile(r"(?!\w+://)|\w+://([^/?@]*@)?[^?@]*(\?|$)")

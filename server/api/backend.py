@@ -15,10 +15,11 @@ import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 from sanic.response import json
 
-from pyengine import statefile, states
+from pyengine import statefile
 from pyengine.errors import KilolockError
-from pyengine.places import Places
-from pyengine.state_url import RUN_PARAMETER, STATES_PATH, UNLOCK_PATH
+from pyengine.settings.state_url import RUN_PARAMETER, STATES_PATH, UNLOCK_PATH
+from pyengine.store import states
+from pyengine.store.places import Places
 from server.auth import caller_of, require_access
 from server.bodies import LOCK_INFO_BYTES, drain, read_body, send_document
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from sanic import Blueprint, HTTPResponse, Request
 
-from pyengine import calls
+from pyengine.store import calls
 from server.api import engine
 from server.bodies import read_body
 from server.readers import call_function

@@ -4,9 +4,9 @@ import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
-from pyengine._policies import evaluation
-from pyengine._policies.messages import MAX_REQUEST_BYTES, CheckRequest, EncodedPlan
 from pyengine.errors import KilolockError
+from pyengine.policies import evaluation
+from pyengine.policies.messages import MAX_REQUEST_BYTES, CheckRequest, EncodedPlan
 from server.auth import caller_of
 from server.bodies import read_body
 from server.readers import ReaderPool

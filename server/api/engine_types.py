@@ -11,7 +11,7 @@ import msgspec
 from msgspec import Meta, Raw, Struct, field
 
 from pyengine.errors import KilolockError
-from pyengine.state_url import escaped_name
+from pyengine.settings.state_url import escaped_name
 from server.api.backend import decode, slice_in
 
 # PostgreSQL cannot store a NUL in a string.

@@ -21,10 +21,10 @@ from prometheus_client.registry import Collector
 from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
-from pyengine._database_names import database_name
+from pyengine.db.database_names import database_name
 from pyengine.db.session import deadline
 from pyengine.errors import KilolockError
-from pyengine.places import Places
+from pyengine.store.places import Places
 from server.auth import caller_of
 from server.monitor import Monitor
 from server.replica import following

@@ -6,8 +6,9 @@ from typing import Any, Final
 import msgspec
 from sanic import Blueprint, HTTPResponse, Request
 
-from pyengine import calls, db
+from pyengine import db
 from pyengine.errors import CODES
+from pyengine.store import calls
 from server.api import engine
 
 _REFERENCE: Final = "#/components/schemas/{name}"

@@ -8,12 +8,12 @@ from collections.abc import Sequence
 
 import click
 
-from pyengine import install, programs
-from pyengine.embedded import embedded
+from pyengine import install
+from pyengine.embedded import embedded, programs
 from pyengine.errors import EXIT_FAILED, EXIT_USAGE, KilolockError
 from pyengine.settings import Settings
-from pyengine.streams import escape_unencodable_output
-from pyengine.wording import describe_exhaustion, one_line
+from pyengine.text.streams import escape_unencodable_output
+from pyengine.text.wording import describe_exhaustion, one_line
 from server.commands.backup import backup, restore
 from server.commands.doctor import doctor
 from server.commands.environments import environment, workspace

@@ -14,11 +14,11 @@ from typing import IO, Final
 
 import click
 
-from pyengine import db, install, programs
-from pyengine._typed_views import restore_views
-from pyengine.embedded import SUPERUSER, embedded
+from pyengine import db, install
+from pyengine.embedded import SUPERUSER, embedded, programs
 from pyengine.errors import KilolockError
 from pyengine.install import format_1
+from pyengine.install.typed_views import restore_views
 from pyengine.settings import Settings
 from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, database_options, settings_of

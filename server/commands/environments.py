@@ -2,7 +2,7 @@
 
 import click
 
-from pyengine.wording import count
+from pyengine.text.wording import count
 from server.commands.help import KldCommand, KldGroup, examples
 from server.commands.options import call_as_administrator, database_options
 from server.commands.output import as_json, print_json, print_table

@@ -7,8 +7,8 @@ from typing import Any, Final
 
 import click
 
-from pyengine import times
-from pyengine.state_url import name_with_slice
+from pyengine.settings.state_url import name_with_slice
+from pyengine.text import times
 from server.commands.options import Command
 
 GRANTS_HEADING: Final = "GRANTS (ENVIRONMENT, PERMISSIONS, STATES)"

@@ -8,12 +8,13 @@ from typing import Any, TypeVar
 import click
 import msgspec
 
-from pyengine import calls, db
+from pyengine import db
 from pyengine.embedded import SUPERUSER, embedded, exists
 from pyengine.errors import KilolockError
 from pyengine.install import format_1
-from pyengine.places import Places
 from pyengine.settings import Settings, load
+from pyengine.store import calls
+from pyengine.store.places import Places
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 

@@ -7,12 +7,13 @@ from typing import BinaryIO
 import click
 from psycopg.conninfo import make_conninfo
 
-from pyengine import db, textfile
-from pyengine._policies.messages import CheckRequest, Policy, PolicyResult
+from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.places import Places
+from pyengine.policies.messages import CheckRequest, Policy, PolicyResult
 from pyengine.settings import Settings
-from pyengine.wording import count
+from pyengine.store.places import Places
+from pyengine.text import textfile
+from pyengine.text.wording import count
 from server.commands.help import KldGroup, examples
 from server.commands.options import (
     administrator,
@@ -103,9 +104,9 @@ async def _add(
     settings: Settings, given: Policy, environment: str
 ) -> tuple[PolicyResult, bool, list[str]]:
     """Try a policy and store it. Return its outcome, whether it replaces one, and warnings."""
-    from pyengine._policies.evaluation import check, find_gaps
-    from pyengine._policies.unknown_names import refuse_unknown_names
-    from pyengine.query import Limits, QueryDoor
+    from pyengine.policies.evaluation import check, find_gaps
+    from pyengine.policies.unknown_names import refuse_unknown_names
+    from pyengine.queries.query import Limits, QueryDoor
 
     if not (settings.embedded or settings.query_url):
         raise KilolockError(

@@ -6,7 +6,7 @@ from typing import Any, Final
 import click
 import msgspec
 
-from pyengine.textfile import read_text
+from pyengine.text.textfile import read_text
 from server.commands.grants import (
     GRANTS_HEADING,
     describe_grants,

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import click
 
-from pyengine.wording import one_line
+from pyengine.text.wording import one_line
 
 
 def describe_usage_error(error: click.UsageError, args: Sequence[str] | None) -> str:

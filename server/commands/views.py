@@ -5,8 +5,8 @@ from collections import Counter
 
 import click
 
-from pyengine._typed_views import Renewal, renew_views
 from pyengine.errors import EXIT_FAILED
+from pyengine.install.typed_views import Renewal, renew_views
 from pyengine.settings import Settings
 from server.commands.help import KldCommand, examples
 from server.commands.options import administrator, database_options, settings_of

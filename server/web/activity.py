@@ -6,8 +6,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from pyengine import times
 from pyengine.errors import KilolockError
+from pyengine.text import times
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page
 from server.web.text import read_number

@@ -3,7 +3,7 @@
 from collections.abc import Container
 from typing import Any, Final, NamedTuple
 
-from pyengine.instance_keys import without_keys
+from pyengine.text.instance_keys import without_keys
 from server.web.changed_values import Change, difference
 from server.web.text import split_address
 

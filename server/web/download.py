@@ -8,8 +8,8 @@ from typing import Final, NamedTuple
 
 from sanic import Request
 
-from pyengine import _csv
-from pyengine._query_file import QueryFile, cells_of
+from pyengine.queries.query_file import QueryFile, cells_of
+from pyengine.text import csv_fields
 from server.bodies import send_document
 from server.web.static_files import HEADERS
 
@@ -53,5 +53,8 @@ def _next_block(rows: Iterator[bytes]) -> bytes:
 
 
 def _line(cells: Iterable[str | None]) -> str:
-    fields = ("" if text is None else _csv.quoted(_csv.without_formula(text)) for text in cells)
+    fields = (
+        "" if text is None else csv_fields.quoted(csv_fields.without_formula(text))
+        for text in cells
+    )
     return ",".join(fields) + "\n"

@@ -4,8 +4,8 @@ from collections import Counter
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
-from pyengine.instance_keys import without_keys
-from pyengine.wording import count
+from pyengine.text.instance_keys import without_keys
+from pyengine.text.wording import count
 from server.web.overview import first_readers, unlinked_readers
 from server.web.reader import Reader
 from server.web.routing import Arguments, Page

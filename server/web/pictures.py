@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 from itertools import groupby
 from typing import Any, Final, NamedTuple
 
-from pyengine.wording import seconds_since
+from pyengine.text.wording import seconds_since
 from server.web.text import natural_key, short_module
 
 MOST_SQUARES: Final = 20_000

@@ -2,9 +2,9 @@
 
 from typing import Any, Final, NamedTuple
 
-from pyengine._policies.evaluation import check
-from pyengine._policies.messages import CheckRequest, CheckResponse
 from pyengine.errors import KilolockError
+from pyengine.policies.evaluation import check
+from pyengine.policies.messages import CheckRequest, CheckResponse
 from server.web.reader import Reader
 from server.web.routing import Arguments, DeferredPage, Page
 from server.web.text import read_number

@@ -15,11 +15,12 @@ from psycopg.rows import namedtuple_row
 from psycopg.types.json import set_json_loads
 from sanic import Request
 
-from pyengine import _statements, db
-from pyengine._query_file import QueryFile
+from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.places import Places
-from pyengine.query import QueryDoor
+from pyengine.queries import user_sql
+from pyengine.queries.query import QueryDoor
+from pyengine.queries.query_file import QueryFile
+from pyengine.store.places import Places
 from server.auth import caller_of
 from server.readers import ReaderPool
 from server.replica import following
@@ -115,7 +116,7 @@ class Reader:
 
     def collecting_warnings(self) -> AbstractContextManager[list[str]]:
         """Collect the warnings of functions that leave something out of their results."""
-        return _statements.collecting_warnings(self._conn)
+        return user_sql.collecting_warnings(self._conn)
 
     async def find_gaps(self, *, history: bool = False) -> list[str]:
         """Return a warning for each reason why queries cannot fully see the caller's states."""

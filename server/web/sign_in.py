@@ -16,7 +16,7 @@ from sanic import Blueprint, HTTPResponse, Request
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from pyengine.pkce import challenge_of
+from pyengine.network.pkce import challenge_of
 from server.api.token import callback_url, find_provider, issue_token, list_providers
 from server.auth import CALLBACK, COOKIE, token_of
 from server.oidc import Verifier

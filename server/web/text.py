@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from pyengine import wording
-from pyengine.instance_keys import KEY_PATTERN, without_keys
+from pyengine.text import wording
+from pyengine.text.instance_keys import KEY_PATTERN, without_keys
 
 ROOT: Final = "(root)"  # the label of the root module
 _LONGEST_VALUE: Final = 50_000  # characters

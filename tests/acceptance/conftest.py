@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support import real_services
-from tests.support.clusters import Cluster, running_cluster
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform, programs
+from tests.support.clouds import real_services
+from tests.support.modules.terraform import Folders, Terraform, programs
+from tests.support.servers.clusters import Cluster, running_cluster
+from tests.support.servers.service import Backend
 
 # Every test runs on the first binary. CI repeats those marked `opentofu` on the other one.
 _PROGRAMS = [

@@ -13,10 +13,10 @@ from urllib.parse import urlsplit
 import psutil
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.service import Backend, serving
-from tests.support.terraform import Folders, Running, Terraform
-from tests.support.waiting import wait_for
+from tests.support.modules.terraform import Folders, Running, Terraform
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Backend, serving
 
 KL = (str(Path(sys.executable).with_name("kl")),)
 # Creates "first", and then works until there is a file "go".

@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.support.atlantis import Pull, apply_merged
-from tests.support.branches import Team
+from tests.support.teams.atlantis import Pull, apply_merged
+from tests.support.teams.branches import Team
 
 pytestmark = pytest.mark.slow
 

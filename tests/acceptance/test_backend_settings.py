@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.scoped_plans import inputs, is_native, kl, run, with_receipts
-from tests.support.terraform import OLD_BINARIES, Folders, programs
+from tests.support.modules.scoped_plans import inputs, is_native, kl, run, with_receipts
+from tests.support.modules.terraform import OLD_BINARIES, Folders, programs
 
 pytestmark = pytest.mark.slow
 

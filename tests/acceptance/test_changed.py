@@ -9,10 +9,10 @@ from dataclasses import replace
 import pytest
 
 from cli.main import kl as group
-from pyengine._workflows.planning.changed import downstream
-from tests.support.configurations import Configuration
-from tests.support.constructs import TERRAFORM
-from tests.support.scoped_plans import (
+from pyengine.client.planning.changed import downstream
+from tests.support.modules.configurations import Configuration
+from tests.support.modules.constructs import TERRAFORM
+from tests.support.modules.scoped_plans import (
     commit,
     effects,
     full_plan,
@@ -24,7 +24,7 @@ from tests.support.scoped_plans import (
     with_receipts,
     write_version,
 )
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
 
 # With over 300 instances behind it, a block's readers are planned only if the plan affects them.
 CROWD = '\nR "crowd" {\ncount = 301\ninput = T.a.id\n}\n'

@@ -9,9 +9,9 @@ import sys
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, SKIP, STOP, Team
-from tests.support.parents import Company, prompting
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
+from tests.support.teams.branches import APPLY, PAUSE, SKIP, STOP, Team
+from tests.support.teams.parents import Company, prompting
 
 pytestmark = pytest.mark.slow
 

@@ -4,18 +4,18 @@ import json
 
 import pytest
 
-from tests.support.branches import PAUSE, Team
-from tests.support.constructs_opentofu import ENCRYPTION
-from tests.support.disk import REQUIRED, SharedDisk, install_disk, item, use_account
-from tests.support.guarded import Guarded
-from tests.support.scoped_plans import install_providers, is_native, run, with_receipts
-from tests.support.service import running_server
-from tests.support.terraform import programs
+from tests.support.clouds.disk import REQUIRED, SharedDisk, install_disk, item, use_account
+from tests.support.modules.constructs_opentofu import ENCRYPTION
+from tests.support.modules.scoped_plans import install_providers, is_native, run, with_receipts
+from tests.support.modules.terraform import programs
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.teams.branches import PAUSE, Team
 
 APPLY = "apply -changed -auto-approve"
 PRINT_CALLS = """
 import sys
-from pyengine._workflows.planning.preparing.state_client import StateClient
+from pyengine.client.planning.preparing.state_client import StateClient
 call = StateClient.call
 def printing(self, name, **arguments):
     print(name, arguments, file=sys.stderr)

@@ -7,12 +7,12 @@ import uuid
 
 import pytest
 
-from tests.support.cloud import running_cloud
-from tests.support.disk import REQUIRED, install_disk, item, use_account
-from tests.support.live_cloud import LiveCloud, parameter, policy, with_checksums
-from tests.support.proxy import losing_answers
-from tests.support.scoped_plans import install_providers, is_native, kl, run, with_receipts
-from tests.support.waiting import wait_for
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
+from tests.support.clouds.live_cloud import LiveCloud, parameter, policy, with_checksums
+from tests.support.modules.scoped_plans import install_providers, is_native, kl, run, with_receipts
+from tests.support.network.proxy import losing_answers
+from tests.support.processes.waiting import wait_for
 
 IGNORES_VALUE = "lifecycle { ignore_changes = [value] }"
 APPLY = "apply -changed -auto-approve"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import is_native, run, with_receipts
+from tests.support.modules.scoped_plans import is_native, run, with_receipts
 
 FIRST = "lifecycle { create_before_destroy = true }"
 SCOPES = ["-changed", pytest.param("-target=T.server", marks=pytest.mark.slow)]

@@ -6,10 +6,10 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.guarded import Guarded
-from tests.support.scoped_plans import kl
-from tests.support.service import running_server
+from tests.support.modules.scoped_plans import kl
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 REFUSED = "would send your token to the untrusted server that"
 UNSURE = "would send your token to another server in data.terraform_remote_state.dns"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team, shell
+from tests.support.teams.branches import APPLY, SKIP, Team, shell
 
 pytestmark = pytest.mark.slow
 

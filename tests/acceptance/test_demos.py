@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.terraform import environment
+from tests.support.modules.terraform import environment
 
 pytestmark = pytest.mark.slow
 

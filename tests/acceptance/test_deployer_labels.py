@@ -11,10 +11,10 @@ import pytest
 
 from tests.provider_stub.google import SOURCE
 from tests.provider_stub.install import install_program
-from tests.support.atlantis import apply_merged
-from tests.support.branches import SKIP, Team
-from tests.support.documents import state
-from tests.support.scoped_plans import mirror_of
+from tests.support.modules.scoped_plans import mirror_of
+from tests.support.states.documents import state
+from tests.support.teams.atlantis import apply_merged
+from tests.support.teams.branches import SKIP, Team
 
 pytestmark = pytest.mark.slow
 

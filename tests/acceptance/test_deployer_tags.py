@@ -7,15 +7,15 @@ import re
 
 import pytest
 
-from tests.support.atlantis import apply_merged
-from tests.support.branches import APPLY, SKIP, Team
-from tests.support.cloud import running_cloud
-from tests.support.company import cloud_variables
-from tests.support.documents import state
-from tests.support.guarded import Guarded
-from tests.support.live_cloud import LiveCloud
-from tests.support.scoped_plans import skip_checksums
-from tests.support.service import running_server
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.live_cloud import LiveCloud
+from tests.support.modules.company import cloud_variables
+from tests.support.modules.scoped_plans import skip_checksums
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import state
+from tests.support.teams.atlantis import apply_merged
+from tests.support.teams.branches import APPLY, SKIP, Team
 
 pytestmark = pytest.mark.slow
 

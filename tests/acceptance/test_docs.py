@@ -13,16 +13,16 @@ from pathlib import Path
 import pytest
 
 from tests.provider_stub.install import install_program, install_stub
-from tests.support import sample
-from tests.support.certificates import self_signed
-from tests.support.clusters import Cluster
-from tests.support.documents import ENCRYPTED, lock_info, resource, state
-from tests.support.identity import running_issuer
-from tests.support.pages import PAGES, ROOT, blocks
-from tests.support.reader import Reader, reading
-from tests.support.service import Server, running_server
-from tests.support.terraform import programs
-from tests.support.typed_views import renew
+from tests.support.modules.terraform import programs
+from tests.support.network.certificates import self_signed
+from tests.support.network.identity import running_issuer
+from tests.support.project.pages import PAGES, ROOT, blocks
+from tests.support.project.reader import Reader, reading
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Server, running_server
+from tests.support.servers.typed_views import renew
+from tests.support.states import sample
+from tests.support.states.documents import ENCRYPTED, lock_info, resource, state
 
 LOCK = lock_info("0a9d7c9e-1111-2222-3333-444444444444", Who="alice@ci")
 BIG_STATE = f"{ROOT}/examples/big-state/generate.py"

@@ -6,15 +6,15 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.atlantis import EXAMPLE
-from tests.support.branches import SKIP, Engineer
-from tests.support.comment_api import running_api
-from tests.support.github_runner import GitHub
-from tests.support.gitlab_runner import GitLab
-from tests.support.identity import running_issuer
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.network.comment_api import running_api
+from tests.support.network.identity import running_issuer
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.teams.atlantis import EXAMPLE
+from tests.support.teams.branches import SKIP, Engineer
+from tests.support.teams.github_runner import GitHub
+from tests.support.teams.gitlab_runner import GitLab
 
 pytestmark = [
     pytest.mark.slow,

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support import sample
-from tests.support.reader import reading
-from tests.support.service import running_server
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states import sample
 
 
 @pytest.mark.slow

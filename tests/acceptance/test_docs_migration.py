@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
-from tests.support.documents import resource, state
-from tests.support.pages import ROOT
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
+from tests.support.project.pages import ROOT
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.slow
 

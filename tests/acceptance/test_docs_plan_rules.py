@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.reader import Reader, reading
-from tests.support.service import running_server
-from tests.support.terraform import programs
+from tests.support.modules.terraform import programs
+from tests.support.project.reader import Reader, reading
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import running_server
 
 pytestmark = [
     pytest.mark.slow,

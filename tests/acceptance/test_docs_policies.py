@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.policies import change, plan
-from tests.support.reader import reading
+from tests.support.project.reader import reading
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.policies import change, plan
 
 
 @pytest.mark.costly

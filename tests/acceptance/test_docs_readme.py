@@ -3,16 +3,16 @@
 import pytest
 
 from tests.provider_stub.install import install_stub
-from tests.support import sample
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
-from tests.support.documents import instance, resource, state
-from tests.support.monorepo import with_a_replaced_network
-from tests.support.pages import ROOT
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.terraform import programs
-from tests.support.waiting import wait_for
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.terraform import programs
+from tests.support.processes.waiting import wait_for
+from tests.support.project.pages import ROOT
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states import sample
+from tests.support.states.documents import instance, resource, state
+from tests.support.teams.monorepo import with_a_replaced_network
 
 pytestmark = [
     pytest.mark.slow,

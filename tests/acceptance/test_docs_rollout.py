@@ -10,18 +10,18 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.client import start
-from tests.support.cloud import running_cloud
-from tests.support.comment_api import running_api
-from tests.support.github_runner import GitHub
-from tests.support.gitlab_runner import GitLab
-from tests.support.identity import running_issuer
-from tests.support.pages import ROOT
-from tests.support.policies import HIDDEN, stored
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.network.comment_api import running_api
+from tests.support.network.identity import running_issuer
+from tests.support.processes.client import start
+from tests.support.project.pages import ROOT
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states.policies import HIDDEN, stored
+from tests.support.teams.github_runner import GitHub
+from tests.support.teams.gitlab_runner import GitLab
 
 pytestmark = pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.monorepo import with_a_replaced_network
-from tests.support.reader import reading
-from tests.support.terraform import programs
+from tests.support.modules.terraform import programs
+from tests.support.project.reader import reading
+from tests.support.teams.monorepo import with_a_replaced_network
 
 pytestmark = [
     pytest.mark.slow,

@@ -9,14 +9,14 @@ import pytest
 from psycopg import sql
 
 from examples.sample.recording import FILE, replay
-from pyengine._statements.flattening import flatten
-from pyengine._statements.reads import find_reads
-from tests.support.documents import encoded, resource, state
-from tests.support.pages import ROOT
-from tests.support.questions import QUESTIONS
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.typed_views import compare_with_documents, renew
+from pyengine.queries.user_sql.flattening import flatten
+from pyengine.queries.user_sql.reads import find_reads
+from tests.support.estates.questions import QUESTIONS
+from tests.support.project.pages import ROOT
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.servers.typed_views import compare_with_documents, renew
+from tests.support.states.documents import encoded, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.services import running_services
+from tests.support.clouds.services import running_services
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states.documents import state
 
 pytestmark = pytest.mark.slow
 

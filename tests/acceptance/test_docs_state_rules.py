@@ -12,14 +12,14 @@ from uuid import uuid4
 import pytest
 
 from tests.provider_stub.install import install_program
-from tests.support import sample
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
-from tests.support.documents import instance, resource, state
-from tests.support.findings import ANYWHERE
-from tests.support.reader import reading
-from tests.support.service import running_server
-from tests.support.switching import block, having_read
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.switching import block, having_read
+from tests.support.project.reader import reading
+from tests.support.servers.service import running_server
+from tests.support.states import sample
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.findings import ANYWHERE
 
 pytestmark = pytest.mark.slow
 

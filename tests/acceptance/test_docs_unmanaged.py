@@ -4,10 +4,16 @@ import re
 
 import pytest
 
-from tests.support.findings import Team, aws
-from tests.support.listing import found, let_time_pass, log_group, remove_everything, run_listing
-from tests.support.pages import PAGES
-from tests.support.reader import reading
+from tests.support.clouds.listing import (
+    found,
+    let_time_pass,
+    log_group,
+    remove_everything,
+    run_listing,
+)
+from tests.support.project.pages import PAGES
+from tests.support.project.reader import reading
+from tests.support.states.findings import Team, aws
 
 
 @pytest.mark.slow

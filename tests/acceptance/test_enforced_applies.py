@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.atlantis import Pull, apply_merged
-from tests.support.branches import Team
-from tests.support.guarded import Guarded
-from tests.support.placing import move_environment
-from tests.support.policies import queues, stored
-from tests.support.scoped_plans import inputs, run, write_version
-from tests.support.service import running_server
-from tests.support.terraform import Folders, programs
+from tests.support.modules.scoped_plans import inputs, run, write_version
+from tests.support.modules.terraform import Folders, programs
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.states.policies import queues, stored
+from tests.support.teams.atlantis import Pull, apply_merged
+from tests.support.teams.branches import Team
 
 pytestmark = pytest.mark.slow
 
@@ -128,7 +128,7 @@ def test_the_lock_of_a_killed_kl_goes_to_no_terraform(backend, terraform, scope)
     run(terraform, f"plan {scope} -out=saved")
     killed = """
 import os
-from pyengine._workflows.applying import run_identity
+from pyengine.client.applying import run_identity
 run_identity.identify = lambda *_: os._exit(9)
 """
     run(terraform, "apply saved", 9, killed)

@@ -5,11 +5,18 @@ import re
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.loops import APPLY, LOW_LIMITS, PLAN, cache_entries, compare, count_skipped
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.scoped_plans import install_providers, run, write_version
-from tests.support.terraform import OLD_BINARIES, Folders
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.loops import (
+    APPLY,
+    LOW_LIMITS,
+    PLAN,
+    cache_entries,
+    compare,
+    count_skipped,
+)
+from tests.support.modules.scoped_plans import install_providers, run, write_version
+from tests.support.modules.terraform import OLD_BINARIES, Folders
+from tests.support.states.documents import state
 
 pytestmark = pytest.mark.slow
 
@@ -233,7 +240,7 @@ def test_new_values_of_a_data_source_are_probed(terraform, service):
 @pytest.mark.costly
 def test_verify_drops_a_wrong_result_and_stores_right_ones(terraform):
     blind = LOW_LIMITS + (
-        "from pyengine._workflows.planning.keys.table import Cell, Table\n"
+        "from pyengine.client.planning.keys.table import Cell, Table\n"
         "real = Table.entries\n"
         "Table.entries = lambda *given: dict.fromkeys(real(*given), Cell(1, 'number', []))"
     )

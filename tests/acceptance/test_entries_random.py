@@ -6,8 +6,8 @@ import random
 
 import pytest
 
-from tests.support.loops import APPLY, cache_entries, compare, count_skipped
-from tests.support.scoped_plans import write_version
+from tests.support.modules.loops import APPLY, cache_entries, compare, count_skipped
+from tests.support.modules.scoped_plans import write_version
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.pages import PAGES, blocks
-from tests.support.scoped_plans import kl
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import kl
+from tests.support.processes.waiting import wait_for
+from tests.support.project.pages import PAGES, blocks
 
 pytestmark = [
     pytest.mark.slow,

@@ -5,16 +5,16 @@ import os
 
 import pytest
 
-from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.arguments import to_native
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.tracing.definitions import Definitions
-from pyengine._workflows.configuration.tracing.files import Files
-from pyengine._workflows.configuration.tracing.scopes import Scope
-from pyengine._workflows.configuration.tracing.traced import is_complete, plain
-from pyengine.quoting import quoted
-from tests.support.console import agrees, caught, decoded, evaluate
-from tests.support.expressions import Expressions
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.syntax import terms
+from pyengine.client.configuration.syntax.arguments import to_native
+from pyengine.client.configuration.values.tracing.definitions import Definitions
+from pyengine.client.configuration.values.tracing.files import Files
+from pyengine.client.configuration.values.tracing.scopes import Scope
+from pyengine.client.configuration.values.tracing.traced import is_complete, plain
+from pyengine.hcl.quoting import quoted
+from tests.support.modules.console import agrees, caught, decoded, evaluate
+from tests.support.modules.expressions import Expressions
 
 # An empty collection converts the others, which few random expressions show.
 HIDDEN_TYPES = (

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.scoped_plans import inputs, kl
+from tests.support.modules.scoped_plans import inputs, kl
+from tests.support.states.documents import state
 
 BLOCKS = """
 resource "terraform_data" "db" { input = "old" }

@@ -4,9 +4,8 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.file_sets import FileSet
-from tests.support.branches import APPLY, SKIP, STOP, Team
-from tests.support.scoped_plans import (
+from pyengine.client.configuration.values.file_sets import FileSet
+from tests.support.modules.scoped_plans import (
     effects,
     full_plan,
     is_native,
@@ -15,6 +14,7 @@ from tests.support.scoped_plans import (
     with_receipts,
     write_version,
 )
+from tests.support.teams.branches import APPLY, SKIP, STOP, Team
 
 pytestmark = pytest.mark.slow
 

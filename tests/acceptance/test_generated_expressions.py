@@ -4,18 +4,18 @@ import os
 
 import pytest
 
-from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.demands import Part
-from pyengine._workflows.configuration.tracing.definitions import Definitions
-from pyengine._workflows.configuration.tracing.files import Files
-from pyengine._workflows.configuration.tracing.scopes import Scope
-from pyengine._workflows.configuration.tracing.traced import is_complete, plain
-from pyengine._workflows.configuration.value_flow import INSTANCES, Read, ValueFlow
-from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
-from tests.support.console import agrees
-from tests.support.edited_data import (
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.graph.demands import Part
+from pyengine.client.configuration.graph.value_flow import INSTANCES, Read, ValueFlow
+from pyengine.client.configuration.syntax import terms
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.values.tracing.definitions import Definitions
+from pyengine.client.configuration.values.tracing.files import Files
+from pyengine.client.configuration.values.tracing.scopes import Scope
+from pyengine.client.configuration.values.tracing.traced import is_complete, plain
+from pyengine.client.planning.reverts.shared_values import Hasher, hash_values
+from tests.support.modules.console import agrees
+from tests.support.modules.edited_data import (
     EDITS,
     FORMS,
     TYPED_FORMS,
@@ -23,8 +23,8 @@ from tests.support.edited_data import (
     random_block,
     terraform_values,
 )
-from tests.support.expressions import Expressions
-from tests.support.shared_values import differences
+from tests.support.modules.expressions import Expressions
+from tests.support.states.shared_values import differences
 
 FIRST_SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("KL_TEST_EVALUATIONS", "1")))

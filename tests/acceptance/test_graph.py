@@ -4,14 +4,14 @@ import os
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.graph import Configuration
-from tests.support import configurations
-from tests.support.constructs import TERRAFORM
-from tests.support.constructs_opentofu import OPENTOFU
-from tests.support.graphs import Comparison, compare_graphs
-from tests.support.scoped_plans import write_version
-from tests.support.terraform import Folders, Terraform
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.syntax.addresses import Node
+from tests.support.modules import configurations
+from tests.support.modules.constructs import TERRAFORM
+from tests.support.modules.constructs_opentofu import OPENTOFU
+from tests.support.modules.graphs import Comparison, compare_graphs
+from tests.support.modules.scoped_plans import write_version
+from tests.support.modules.terraform import Folders, Terraform
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

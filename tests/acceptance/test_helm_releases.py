@@ -4,10 +4,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.branches import APPLY, Team
-from tests.support.real_services import helm
-from tests.support.scoped_plans import is_native, kl
-from tests.support.waiting import wait_for
+from tests.support.clouds.real_services import helm
+from tests.support.modules.scoped_plans import is_native, kl
+from tests.support.processes.waiting import wait_for
+from tests.support.teams.branches import APPLY, Team
 
 pytestmark = pytest.mark.slow
 

@@ -12,10 +12,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.branches import Team
-from tests.support.loops import LOW_LIMITS
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.scoped_plans import effects, is_native, run, saved_plan
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.loops import LOW_LIMITS
+from tests.support.modules.scoped_plans import effects, is_native, run, saved_plan
+from tests.support.teams.branches import Team
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly, pytest.mark.opentofu]
 

@@ -5,8 +5,15 @@ import shlex
 
 import pytest
 
-from tests.support.loops import APPLY, LOW_LIMITS, PLAN, cache_entries, compare, count_skipped
-from tests.support.scoped_plans import run, write_version
+from tests.support.modules.loops import (
+    APPLY,
+    LOW_LIMITS,
+    PLAN,
+    cache_entries,
+    compare,
+    count_skipped,
+)
+from tests.support.modules.scoped_plans import run, write_version
 
 pytestmark = pytest.mark.slow
 
@@ -243,7 +250,7 @@ def test_a_change_of_a_sibling_by_plain_terraform_makes_a_plan_stale(terraform):
 @pytest.mark.costly
 def test_a_wrongly_hidden_instance_is_not_created_again(terraform):
     fault = f"""{LOW_LIMITS}
-from pyengine._workflows.planning.changed import strategy
+from pyengine.client.planning.changed import strategy
 def hide_target(*_):
     return ['terraform_data.user["edited"]']
 strategy.find_idle_siblings = probe.find_idle_siblings = hide_target

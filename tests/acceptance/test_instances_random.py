@@ -7,10 +7,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.scoped_plans import install_providers, kl, run, write_version
-from tests.support.terraform import OLD_BINARIES, Folders, programs
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.scoped_plans import install_providers, kl, run, write_version
+from tests.support.modules.terraform import OLD_BINARIES, Folders, programs
+from tests.support.teams.branches import APPLY, SKIP, Team
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

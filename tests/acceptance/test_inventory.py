@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.scoped_plans import commit, install_providers, run, write_version
-from tests.support.terraform import Terraform
+from tests.support.modules.scoped_plans import commit, install_providers, run, write_version
+from tests.support.modules.terraform import Terraform
 
 pytestmark = pytest.mark.slow
 
@@ -81,6 +81,6 @@ def test_an_apply_records_providers_and_the_repository(terraform, backend):
 
 def test_a_failure_to_record_does_not_fail_the_apply(terraform):
     write_version(terraform, 'R "a" {}', 1)
-    fault = "import pyengine._workflows.git as git; git.origin_url = None"
+    fault = "import pyengine.client.git as git; git.origin_url = None"
     done = run(terraform, "apply -auto-approve", fault=fault)
     assert "cannot read the module and provider versions" in done.err

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team
-from tests.support.scoped_plans import applied, is_native, run
+from tests.support.modules.scoped_plans import applied, is_native, run
+from tests.support.teams.branches import APPLY, SKIP, Team
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,16 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, Team
-from tests.support.scoped_plans import UNTESTED_RELEASE, effects, full_plan, kl, run, write_version
-from tests.support.terraform import OLD_BINARIES, Folders, programs, require_opentofu_1_12
+from tests.support.modules.scoped_plans import (
+    UNTESTED_RELEASE,
+    effects,
+    full_plan,
+    kl,
+    run,
+    write_version,
+)
+from tests.support.modules.terraform import OLD_BINARIES, Folders, programs, require_opentofu_1_12
+from tests.support.teams.branches import APPLY, PAUSE, Team
 
 pytestmark = pytest.mark.slow
 
@@ -82,7 +89,7 @@ def test_keys_are_evaluated_with_json_into(terraform, tmp_path):
 
 @pytest.mark.costly
 def test_a_plan_file_whose_marks_are_misread_is_not_trusted(terraform):
-    fault = "from pyengine._workflows.planning.keys import cells; cells._read_step = lambda _: ''"
+    fault = "from pyengine.client.planning.keys import cells; cells._read_step = lambda _: ''"
     refreshed, notices = edit_one_grant(terraform, BY_KEY, fault)
     assert len(refreshed) == 41
     assert "the keys in terraform_data.grant could not be evaluated" in notices

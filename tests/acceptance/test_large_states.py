@@ -5,10 +5,10 @@ import os
 
 import pytest
 
-from tests.support.equality import objects
-from tests.support.large import document
-from tests.support.service import Backend, running_server
-from tests.support.terraform import Terraform
+from tests.support.estates.large import document
+from tests.support.modules.terraform import Terraform
+from tests.support.servers.service import Backend, running_server
+from tests.support.states.equality import objects
 
 
 @pytest.fixture

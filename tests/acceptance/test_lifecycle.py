@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.support.equality import objects
-from tests.support.proxy import losing_answers
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.network.proxy import losing_answers
+from tests.support.servers.service import Backend
+from tests.support.states.equality import objects
 
 pytestmark = pytest.mark.opentofu
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, Team
+from tests.support.teams.branches import APPLY, PAUSE, Team
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Running, Terraform
-from tests.support.waiting import wait_for
+from tests.support.modules.terraform import Folders, Running, Terraform
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import Backend
 
 pytestmark = pytest.mark.opentofu
 

@@ -4,10 +4,10 @@ from contextlib import contextmanager
 
 import pytest
 
-from tests.support.branches import APPLY, Team
-from tests.support.documents import instance, resource
-from tests.support.scoped_plans import install_providers, is_native, kl, run, with_receipts
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import install_providers, is_native, kl, run, with_receipts
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import instance, resource
+from tests.support.teams.branches import APPLY, Team
 
 pytestmark = pytest.mark.slow
 

@@ -4,15 +4,15 @@ import re
 
 import pytest
 
-from tests.support.loops import LOW_LIMITS, PLAN, cache_entries, compare
-from tests.support.scoped_plans import run, write_version
+from tests.support.modules.loops import LOW_LIMITS, PLAN, cache_entries, compare
+from tests.support.modules.scoped_plans import run, write_version
 
 pytestmark = pytest.mark.slow
 
 # With this fault, kl prints each `for_each` of main.tf that Terraform gets in a probe.
 PRINT_LOOPS = f"""{LOW_LIMITS}
 import sys
-from pyengine._workflows.planning.rounds import one_round
+from pyengine.client.planning.rounds import one_round
 def plan(workplace, *arguments, real=one_round.Workplace.plan):
     if "-refresh=false" in workplace._flags:
         print((workplace._directory / "main.tf").read_text(), file=sys.stderr)

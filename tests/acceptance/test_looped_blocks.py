@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.rest_estate import REPOS, Estate, repos
-from tests.support.scoped_plans import write_version
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.modules.rest_estate import REPOS, Estate, repos
+from tests.support.modules.scoped_plans import write_version
+from tests.support.teams.branches import APPLY, SKIP, Team
 
 pytestmark = pytest.mark.slow
 

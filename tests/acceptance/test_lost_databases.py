@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.placing import fetch_rows, frozen, move_environment, run_kld
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.servers.placing import fetch_rows, frozen, move_environment, run_kld
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.slow
 

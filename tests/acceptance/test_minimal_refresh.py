@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.branches import Engineer, Team
-from tests.support.disk import REQUIRED, install_disk, use_account
-from tests.support.monorepo import Monorepo
-from tests.support.scoped_plans import run
+from tests.support.clouds.disk import REQUIRED, install_disk, use_account
+from tests.support.modules.scoped_plans import run
+from tests.support.teams.branches import Engineer, Team
+from tests.support.teams.monorepo import Monorepo
 
 pytestmark = pytest.mark.slow
 

@@ -9,11 +9,11 @@ import pytest
 from pyengine import install
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from tests.support.clusters import Database
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.placing import fetch_rows, move_environment, outage
-from tests.support.scoped_plans import kl
-from tests.support.service import Backend, Server, running_server
+from tests.support.modules.scoped_plans import kl
+from tests.support.servers.clusters import Database
+from tests.support.servers.placing import fetch_rows, move_environment, outage
+from tests.support.servers.service import Backend, Server, running_server
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

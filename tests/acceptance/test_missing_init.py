@@ -6,10 +6,10 @@ import uuid
 
 import pytest
 
-from tests.support.branches import shell
-from tests.support.scoped_plans import install_providers, run
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.scoped_plans import install_providers, run
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.servers.service import running_server
+from tests.support.teams.branches import shell
 
 pytestmark = [
     pytest.mark.slow,

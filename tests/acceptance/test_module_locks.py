@@ -5,11 +5,11 @@ import random
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.concurrency.module_reads import find_module_reads
-from tests.support.branches import APPLY, PAUSE, Team
-from tests.support.scoped_plans import effects, files_of, full_plan, is_native
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.syntax.addresses import node_of
+from pyengine.client.planning.concurrency.module_reads import find_module_reads
+from tests.support.modules.scoped_plans import effects, files_of, full_plan, is_native
+from tests.support.teams.branches import APPLY, PAUSE, Team
 
 pytestmark = pytest.mark.slow
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.support.documents import Json
-from tests.support.engine import ask, begin, delta
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.servers.engine import ask, begin, delta
+from tests.support.servers.service import Backend
+from tests.support.states.documents import Json
 
 LEVEL = """
 variable "word" {}

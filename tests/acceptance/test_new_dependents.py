@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import run, with_receipts, write_version
+from tests.support.modules.scoped_plans import run, with_receipts, write_version
 
 pytestmark = pytest.mark.slow
 

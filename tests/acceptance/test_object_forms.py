@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.object_forms import CASES, edited
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.states.object_forms import CASES, edited
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

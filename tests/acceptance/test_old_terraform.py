@@ -9,11 +9,11 @@ import pytest
 
 from pyengine.install import tree
 from tests.provider_stub.install import install_program
-from tests.support import aws_plans
-from tests.support.forking import KL
-from tests.support.scoped_plans import install_providers
-from tests.support.service import running_server
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.estates import aws_plans
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.processes.forking import KL
+from tests.support.servers.service import running_server
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

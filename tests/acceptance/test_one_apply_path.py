@@ -6,12 +6,19 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.guarded import Guarded
-from tests.support.proxy import losing_answers
-from tests.support.scoped_plans import applied, inputs, install_providers, kl, run, write_version
-from tests.support.service import running_server
-from tests.support.terraform import programs, require_opentofu_1_12
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import (
+    applied,
+    inputs,
+    install_providers,
+    kl,
+    run,
+    write_version,
+)
+from tests.support.modules.terraform import programs, require_opentofu_1_12
+from tests.support.network.proxy import losing_answers
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
 
 TWO = 'R "a" { input = {{1=>2}} }\nR "b" { input = {{1=>2}} }'
 

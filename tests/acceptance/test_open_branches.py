@@ -5,7 +5,7 @@ Every test ends with Terraform's plan of the merged code.
 
 import pytest
 
-from tests.support.branches import SKIP, Team
+from tests.support.teams.branches import SKIP, Team
 
 pytestmark = pytest.mark.slow
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.pages import PAGES, blocks
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
+from tests.support.project.pages import PAGES, blocks
 
 pytestmark = [
     pytest.mark.slow,

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from tests.support.client import Kl
-from tests.support.documents import state
-from tests.support.output_types import CASES
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.processes.client import Kl
+from tests.support.servers.service import Backend
+from tests.support.states.documents import state
+from tests.support.states.output_types import CASES
 
 pytestmark = pytest.mark.opentofu
 

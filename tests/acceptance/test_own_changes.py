@@ -4,7 +4,7 @@ import zipfile
 
 import pytest
 
-from tests.support.branches import APPLY, BASE_PLAN, SKIP, STOP, Team
+from tests.support.teams.branches import APPLY, BASE_PLAN, SKIP, STOP, Team
 
 pytestmark = pytest.mark.slow
 

@@ -14,10 +14,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.branches import SKIP
-from tests.support.loose_parents import LooseCompany
-from tests.support.parents import prompting
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
+from tests.support.teams.branches import SKIP
+from tests.support.teams.loose_parents import LooseCompany
+from tests.support.teams.parents import prompting
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, STOP, WARNING, Team
+from tests.support.teams.branches import APPLY, SKIP, STOP, WARNING, Team
 
 pytestmark = pytest.mark.slow
 

@@ -12,17 +12,24 @@ from functools import partial
 import pytest
 
 from pyengine import db
-from pyengine.places import Places
-from pyengine.states import read_state
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import instance, lock_info, output, remote_state, resource, state
-from tests.support.findings import Team
-from tests.support.listing import LOGS, found, log_group, run_listing
-from tests.support.placing import fetch_rows, move_environment, place_arguments, run_kld
-from tests.support.service import running_server
-from tests.support.terraform import Folders
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from pyengine.store.places import Places
+from pyengine.store.states import read_state
+from tests.support.clouds.listing import LOGS, found, log_group, run_listing
+from tests.support.modules.terraform import Folders
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.placing import fetch_rows, move_environment, place_arguments, run_kld
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import (
+    instance,
+    lock_info,
+    output,
+    remote_state,
+    resource,
+    state,
+)
+from tests.support.states.findings import Team
 
 pytestmark = pytest.mark.slow
 

@@ -4,14 +4,14 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import parse_target
-from pyengine._workflows.terraform.plan_file import read_plan
-from pyengine._workflows.terraform.prior_state import PriorState
-from pyengine._workflows.terraform.shown_plan import read_shown
+from pyengine.client.configuration.syntax.addresses import parse_target
+from pyengine.client.terraform.plan_file import read_plan
+from pyengine.client.terraform.prior_state import PriorState
+from pyengine.client.terraform.shown_plan import read_shown
 from pyengine.errors import KilolockError
-from tests.support.documents import instance, resource, state
-from tests.support.scoped_plans import applied
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.modules.scoped_plans import applied
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.opentofu
 

@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from pyengine._workflows.roots.outcome import Output
-from pyengine._workflows.roots.reviewing.preview import PlannedState
-from pyengine._workflows.terraform import releases
-from pyengine._workflows.terraform.errors import reports_error
-from pyengine._workflows.terraform.plan_file import read_plan
-from pyengine._workflows.terraform.shown_plan import read_shown
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from pyengine.client.roots.outcome import Output
+from pyengine.client.roots.reviewing.preview import PlannedState
+from pyengine.client.terraform import releases
+from pyengine.client.terraform.errors import reports_error
+from pyengine.client.terraform.plan_file import read_plan
+from pyengine.client.terraform.shown_plan import read_shown
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.scoped_plans import install_providers, kl
+from tests.support.modules.scoped_plans import install_providers, kl
 
 pytestmark = pytest.mark.slow
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyengine._policies.messages import Policy
-from pyengine._workflows.policies.checking import run_check
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.checking import run_check
+from pyengine.client.policies.plans import read_plan
+from pyengine.policies.messages import Policy
 from pyengine.settings import load
 
 BEFORE = """

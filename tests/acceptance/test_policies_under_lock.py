@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.policies import stored
-from tests.support.scoped_plans import inputs, kl, run, write_version
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import inputs, kl, run, write_version
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import instance, lock_info, resource, state
+from tests.support.states.policies import stored
 
 pytestmark = pytest.mark.slow
 
@@ -102,7 +102,7 @@ def test_a_name_that_is_taken_after_the_check_stops_an_immediate_apply(
     other = backend.server.backend(f"{backend.name}-other")
     colleague = f"""
 import httpx
-from pyengine._workflows.applying import apply_run
+from pyengine.client.applying import apply_run
 
 def begin(*args, real=apply_run.begin, **options):
     httpx.post({other.address!r}, json={state(1, queue)!r}).raise_for_status()

@@ -7,14 +7,14 @@ from subprocess import PIPE
 import pytest
 
 from tests.provider_stub.install import install_stub
-from tests.support.client import Done, start
-from tests.support.cloud import find_mirror, provider_block, running_cloud
-from tests.support.documents import Json, state
-from tests.support.refreshing import PROVIDER as WIDGET
-from tests.support.refreshing import Refreshing, widget
-from tests.support.scoped_plans import kl
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
+from tests.support.clouds.cloud import find_mirror, provider_block, running_cloud
+from tests.support.clouds.refreshing import PROVIDER as WIDGET
+from tests.support.clouds.refreshing import Refreshing, widget
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.processes.client import Done, start
+from tests.support.servers.service import Backend
+from tests.support.states.documents import Json, state
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import (
+from tests.support.modules.scoped_plans import (
     UNTESTED_RELEASE,
     effects,
     full_plan,
@@ -99,7 +99,7 @@ def test_an_untested_release_stores_a_newly_passed_provider(terraform):
 
 # The search for a provider block ends at a module's own block, even if that is empty.
 STOPS_EARLY = """
-from pyengine._workflows.configuration.provider_graph import ProviderGraph
+from pyengine.client.configuration.graph.provider_graph import ProviderGraph
 ProviderGraph._passed = lambda *_: None
 """
 TLS = """

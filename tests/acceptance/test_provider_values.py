@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.branches import APPLY
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.rest_estate import KEYS, REPOS, Estate, repos
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.modules.rest_estate import KEYS, REPOS, Estate, repos
+from tests.support.teams.branches import APPLY
 
 pytestmark = pytest.mark.slow
 

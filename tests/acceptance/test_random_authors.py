@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
 
 pytestmark = pytest.mark.slow
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.service import Backend, Server
-from tests.support.terraform import Folders, programs
-from tests.support.time_limits import HOUR, MINUTE
-from tests.support.workflows import Workflow, comparable, has_empty_blocks
+from tests.support.modules.terraform import Folders, programs
+from tests.support.modules.workflows import Workflow, comparable, has_empty_blocks
+from tests.support.processes.time_limits import HOUR, MINUTE
+from tests.support.servers.service import Backend, Server
 
 _WORKFLOWS = int(os.environ.get("KL_TEST_WORKFLOWS", "300"))
 _EMPTY = b'{"serial":0,"lineage":"","check_results":null,"resources":[]}'

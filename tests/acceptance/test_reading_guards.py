@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.scoped_plans import (
+from tests.support.modules.scoped_plans import (
     UNTESTED_RELEASE,
     applied,
     commit,
@@ -19,7 +19,7 @@ from tests.support.scoped_plans import (
 pytestmark = pytest.mark.slow
 
 DEAF_PARSER = """
-from pyengine._workflows.configuration.syntax import NativeFile
+from pyengine.client.configuration.syntax.native_syntax import NativeFile
 NativeFile.__init__ = lambda self, source, real=NativeFile.__init__: (
     real(self, source), self.other_starts.extend(self.starts), self.other_starts.sort(),
     self.starts.clear(),

@@ -12,13 +12,13 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.own_postgresql import OwnPostgresql, own_postgresql
-from tests.support.pages import PAGES, blocks
-from tests.support.scoped_plans import kl
-from tests.support.service import serving
-from tests.support.terraform import Done, Terraform
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Done, Terraform
+from tests.support.processes.waiting import wait_for
+from tests.support.project.pages import PAGES, blocks
+from tests.support.servers.own_postgresql import OwnPostgresql, own_postgresql
+from tests.support.servers.service import serving
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.slow
 

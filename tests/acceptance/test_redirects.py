@@ -6,7 +6,7 @@ from threading import Thread
 
 import pytest
 
-from tests.support.documents import state
+from tests.support.states.documents import state
 
 OBJECT = 'resource "terraform_data" "a" {}'
 

@@ -10,11 +10,11 @@ from collections import defaultdict
 
 import pytest
 
-from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDER, cloud_variables
-from tests.support.scoped_plans import install_providers, skip_checksums
-from tests.support.terraform import Terraform, programs
-from tests.support.writing import put
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.company import PROVIDER, cloud_variables
+from tests.support.modules.scoped_plans import install_providers, skip_checksums
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.servers.writing import put
 
 pytestmark = pytest.mark.slow
 

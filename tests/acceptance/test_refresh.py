@@ -7,17 +7,17 @@ from pathlib import Path
 import boto3
 import pytest
 
-from tests.support.cloud import (
+from tests.support.clouds.cloud import (
     PROVIDER,
     find_mirror,
     provider_arguments,
     provider_block,
     running_cloud,
 )
-from tests.support.refreshing import Refreshing, changes
-from tests.support.scoped_plans import skip_checksums
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.clouds.refreshing import Refreshing, changes
+from tests.support.modules.scoped_plans import skip_checksums
+from tests.support.modules.terraform import Terraform
+from tests.support.servers.service import Backend
 
 MAIN = """
 resource "aws_s3_bucket" "logs" {

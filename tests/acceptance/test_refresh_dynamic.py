@@ -5,8 +5,8 @@ import json
 import msgpack
 import pytest
 
-from tests.support.documents import instance, state
-from tests.support.refreshing import SOURCE, Refreshing, widget
+from tests.support.clouds.refreshing import SOURCE, Refreshing, widget
+from tests.support.states.documents import instance, state
 
 pytestmark = pytest.mark.opentofu
 

@@ -5,9 +5,9 @@ import json
 import msgpack
 import pytest
 
-from tests.support.documents import state
-from tests.support.refreshing import SOURCE, Refreshing, widget
-from tests.support.scoped_plans import kl
+from tests.support.clouds.refreshing import SOURCE, Refreshing, widget
+from tests.support.modules.scoped_plans import kl
+from tests.support.states.documents import state
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

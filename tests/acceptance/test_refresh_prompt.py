@@ -6,9 +6,9 @@ import sys
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.refreshing import SOURCE, Refreshing, widget
-from tests.support.scoped_plans import kl
+from tests.support.clouds.refreshing import SOURCE, Refreshing, widget
+from tests.support.modules.scoped_plans import kl
+from tests.support.states.documents import state
 
 pytestmark = pytest.mark.slow
 

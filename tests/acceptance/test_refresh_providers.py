@@ -6,10 +6,10 @@ from pathlib import Path
 import boto3
 import pytest
 
-from tests.support.cloud import PROVIDER, find_mirror, provider_arguments, running_cloud
-from tests.support.refreshing import Refreshing, changes
-from tests.support.scoped_plans import skip_checksums
-from tests.support.terraform import programs
+from tests.support.clouds.cloud import PROVIDER, find_mirror, provider_arguments, running_cloud
+from tests.support.clouds.refreshing import Refreshing, changes
+from tests.support.modules.scoped_plans import skip_checksums
+from tests.support.modules.terraform import programs
 
 pytestmark = pytest.mark.slow
 

@@ -8,11 +8,11 @@ import msgpack
 import pytest
 
 from tests.provider_stub.install import install_stub
-from tests.support.cloud import find_mirror
-from tests.support.documents import instance, state
-from tests.support.refreshing import PROVIDER, SCHEMA, SOURCE, Refreshing, thing, widget
-from tests.support.scoped_plans import kl
-from tests.support.terraform import OLD_BINARIES, Folders, programs
+from tests.support.clouds.cloud import find_mirror
+from tests.support.clouds.refreshing import PROVIDER, SCHEMA, SOURCE, Refreshing, thing, widget
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import OLD_BINARIES, Folders, programs
+from tests.support.states.documents import instance, state
 
 pytestmark = pytest.mark.slow
 

@@ -4,10 +4,10 @@ import signal
 
 import pytest
 
-from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.rounds.one_round import Workplace
-from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
-from tests.support.scoped_plans import kl
+from pyengine.client.planning.preparing.root_module import RootModule
+from pyengine.client.planning.rounds.one_round import Workplace
+from pyengine.client.refreshing.configured.provider_blocks import evaluate_blocks
+from tests.support.modules.scoped_plans import kl
 
 pytestmark = pytest.mark.slow
 

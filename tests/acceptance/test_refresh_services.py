@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support import real_services
-from tests.support.scoped_plans import install_providers, kl
+from tests.support.clouds import real_services
+from tests.support.modules.scoped_plans import install_providers, kl
 
 pytestmark = pytest.mark.slow
 

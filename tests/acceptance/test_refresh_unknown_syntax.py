@@ -4,19 +4,19 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.cut import Scope, cut
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.installed import (
+from pyengine.client.configuration.cutting.cut import Scope, cut
+from pyengine.client.configuration.cutting.scratch import Scratch
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.graph.statements import Statements
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.syntax.installed import (
     InstalledModule,
     read_installed,
     write_installed,
 )
-from pyengine._workflows.configuration.scratch import Scratch
-from pyengine._workflows.configuration.statements import Statements
-from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.refreshing.configured.provider_blocks import evaluate_blocks
-from tests.support.scoped_plans import kl
+from pyengine.client.planning.preparing.root_module import RootModule
+from pyengine.client.refreshing.configured.provider_blocks import evaluate_blocks
+from tests.support.modules.scoped_plans import kl
 
 pytestmark = pytest.mark.slow
 

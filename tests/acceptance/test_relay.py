@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.relay import CLOUDS, relaying, running_api, shown, validating, was_relayed
-from tests.support.scoped_plans import install_providers, write_version
-from tests.support.terraform import OLD_BINARIES, Terraform, programs, without_times
+from tests.support.clouds.relay import CLOUDS, relaying, running_api, shown, validating, was_relayed
+from tests.support.modules.scoped_plans import install_providers, write_version
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs, without_times
 
 pytestmark = pytest.mark.slow
 
@@ -173,7 +173,7 @@ def test_a_provider_block_that_reads_no_object_needs_no_plugin(terraform):
 def test_a_missing_type_ends_in_one_plain_run(pet):
     pet.write('resource "random_pet" "a" { length = 3 }\n')
     blind = (
-        "from pyengine._workflows.planning.preparing.state_client import StateClient\n"
+        "from pyengine.client.planning.preparing.state_client import StateClient\n"
         "StateClient.read = lambda *_: b''"
     )
     for args in ([], ["-json"], ["-changed"]):

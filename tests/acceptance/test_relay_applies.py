@@ -11,12 +11,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support import policies
-from tests.support.leftovers import is_alive
-from tests.support.relay import relaying, was_relayed
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.scoped_plans import install_providers
-from tests.support.waiting import wait_for
+from tests.support.clouds.relay import relaying, was_relayed
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
+from tests.support.states import policies
 
 pytestmark = pytest.mark.slow
 

@@ -10,13 +10,13 @@ import httpx
 import psutil
 import pytest
 
-from tests.support.cloud import running_cloud
-from tests.support.company import ALIAS, PROVIDER, cloud_variables
-from tests.support.leftovers import is_alive
-from tests.support.links import running_link
-from tests.support.scoped_plans import files_of, install_providers, kl, skip_checksums
-from tests.support.terraform import Terraform
-from tests.support.waiting import wait_for
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.company import ALIAS, PROVIDER, cloud_variables
+from tests.support.modules.scoped_plans import files_of, install_providers, kl, skip_checksums
+from tests.support.modules.terraform import Terraform
+from tests.support.network.links import running_link
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
 
 pytestmark = pytest.mark.costly
 

@@ -15,12 +15,12 @@ from pathlib import Path
 import psutil
 import pytest
 
-from pyengine._workflows.terraform.relay.plugins import satisfies
-from tests.support.leftovers import is_alive
-from tests.support.relay import relaying, running_api, was_relayed
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
-from tests.support.waiting import wait_for
+from pyengine.client.terraform.relay.plugins import satisfies
+from tests.support.clouds.relay import relaying, running_api, was_relayed
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 
@@ -113,7 +113,7 @@ def test_the_cache(pet):
         done = relaying(pet, fault, **variables).attempt("plan")
         assert (done.exit_code, was_relayed(done, "random")) == (0, True), done
 
-    never_asks = "from pyengine._workflows.terraform.relay import schemas; schemas.fetch = None"
+    never_asks = "from pyengine.client.terraform.relay import schemas; schemas.fetch = None"
     plan(RANDOM_TOKEN="s3cret-1", RANDOM_BETA="false")
     plan(never_asks, RANDOM_TOKEN="s3cret-2", RANDOM_BETA="false")
     (file,) = _schemas(pet)
@@ -128,7 +128,7 @@ def test_the_cache(pet):
     plan(RANDOM_TOKEN="s3cret-3", RANDOM_BETA="true")
     plan(RANDOM_BETA="true")
     assert len(_schemas(pet)) == 3
-    plan("from pyengine._workflows.terraform.relay import schemas; schemas._MOST_FILES = 2")
+    plan("from pyengine.client.terraform.relay import schemas; schemas._MOST_FILES = 2")
     assert len(_schemas(pet)) == 2
     assert not file.exists()
     plan(XDG_CACHE_HOME=str(pet.folder / "main.tf"))  # nothing can be written there
@@ -212,7 +212,7 @@ def test_a_socket_that_terraform_cannot_reach(binary, backend, tmp_path):
 def test_a_signal_before_the_plan_stops_an_apply(pet, backend, name):
     fault = f"""
 import os, signal
-from pyengine._workflows.client.http_client import HttpClient
+from pyengine.client.connections.http_client import HttpClient
 signal.signal(signal.SIGINT, signal.default_int_handler)  # a background job ignores it
 read = HttpClient.read_state
 HttpClient.read_state = lambda *args: (os.kill(os.getpid(), signal.{name}), read(*args))[1]

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.real_services import helm
-from tests.support.relay import relaying, shown, was_relayed
-from tests.support.scoped_plans import install_providers, write_version
+from tests.support.clouds.real_services import helm
+from tests.support.clouds.relay import relaying, shown, was_relayed
+from tests.support.modules.scoped_plans import install_providers, write_version
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.relay import relaying, running_api, was_relayed
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.relay import relaying, running_api, was_relayed
+from tests.support.modules.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
 

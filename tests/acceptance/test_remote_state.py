@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import output, state
-from tests.support.scoped_plans import run
+from tests.support.modules.scoped_plans import run
+from tests.support.states.documents import output, state
 
 pytestmark = pytest.mark.opentofu
 

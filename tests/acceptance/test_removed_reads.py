@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.branches import APPLY, Team
+from tests.support.teams.branches import APPLY, Team
 
 pytestmark = pytest.mark.slow
 

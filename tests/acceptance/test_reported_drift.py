@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.real_services import helm
-from tests.support.scoped_plans import kl
+from tests.support.clouds.real_services import helm
+from tests.support.modules.scoped_plans import kl
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.cloud import find_mirror
-from tests.support.terraform import OLD_BINARIES, Folders, programs
+from tests.support.clouds.cloud import find_mirror
+from tests.support.modules.terraform import OLD_BINARIES, Folders, programs
 
 pytestmark = pytest.mark.slow
 

@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.disk import REQUIRED, install_disk, item
-from tests.support.scoped_plans import run
-from tests.support.service import running_server
+from tests.support.clouds.disk import REQUIRED, install_disk, item
+from tests.support.modules.scoped_plans import run
+from tests.support.servers.service import running_server
 
 pytestmark = pytest.mark.slow
 

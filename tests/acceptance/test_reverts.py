@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, STOP, WARNING, Team
+from tests.support.teams.branches import APPLY, STOP, WARNING, Team
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.monorepo import Monorepo
-from tests.support.reviewed_values import APPLY, leaked, summary
+from tests.support.teams.monorepo import Monorepo
+from tests.support.teams.reviewed_values import APPLY, leaked, summary
 
 pytestmark = pytest.mark.slow
 

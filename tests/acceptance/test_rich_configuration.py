@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import Json
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.modules.terraform import Terraform
+from tests.support.servers.service import Backend
+from tests.support.states.documents import Json
 
 pytestmark = pytest.mark.opentofu
 

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, Team
-from tests.support.scoped_plans import run
+from tests.support.modules.scoped_plans import run
+from tests.support.teams.branches import APPLY, SKIP, Team
 
 pytestmark = pytest.mark.slow
 
@@ -137,7 +137,7 @@ def test_the_fallback_computes_an_output_that_its_targets_leave_out(folder, back
 
 def test_an_apply_fails_if_it_cannot_learn_which_outputs_were_written(folder, backend):
     outage = """
-from pyengine._workflows.applying.outputs.pending import PendingOutputs
+from pyengine.client.applying.outputs.pending import PendingOutputs
 from pyengine.errors import KilolockError
 
 def read(*args):

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, SKIP, Team
-from tests.support.disk import SharedDisk
-from tests.support.documents import state
+from tests.support.clouds.disk import SharedDisk
+from tests.support.states.documents import state
+from tests.support.teams.branches import APPLY, PAUSE, SKIP, Team
 
 pytestmark = pytest.mark.slow
 

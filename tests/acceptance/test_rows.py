@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from tests.support.loops import LOW_LIMITS, PLAN, cache_entries, compare, count_skipped
-from tests.support.scoped_plans import run, write_version
+from tests.support.modules.loops import LOW_LIMITS, PLAN, cache_entries, compare, count_skipped
+from tests.support.modules.scoped_plans import run, write_version
 
 pytestmark = pytest.mark.slow
 
@@ -196,7 +196,7 @@ old
 """
 WRITE_AFTER_TABLE = """
 from pathlib import Path
-from pyengine._workflows.planning.keys.table import Table
+from pyengine.client.planning.keys.table import Table
 real = Table._plan
 def plan_and_write(*given):
     found = real(*given)

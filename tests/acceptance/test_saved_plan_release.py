@@ -6,10 +6,10 @@ from dataclasses import replace
 
 import pytest
 
-from pyengine._workflows.applying.saved_plan import read_manifest
+from pyengine.client.applying.saved_plan import read_manifest
 from pyengine.errors import KilolockError
-from tests.support.releases import Checkout
-from tests.support.scoped_plans import inputs, kl, run
+from tests.support.modules.scoped_plans import inputs, kl, run
+from tests.support.project.releases import Checkout
 
 RELEASE = "9cb378a7"
 ENTRY = "kilolock.json"

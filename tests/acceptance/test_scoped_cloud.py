@@ -3,10 +3,10 @@
 import boto3
 import pytest
 
-from tests.support.cloud import find_mirror, running_cloud
-from tests.support.company import PROVIDER, cloud_variables
-from tests.support.scoped_plans import kl, skip_checksums, write_version
-from tests.support.terraform import Terraform
+from tests.support.clouds.cloud import find_mirror, running_cloud
+from tests.support.modules.company import PROVIDER, cloud_variables
+from tests.support.modules.scoped_plans import kl, skip_checksums, write_version
+from tests.support.modules.terraform import Terraform
 
 pytestmark = pytest.mark.slow
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.terraform.plan_file import read_plan
-from tests.support.cloud import running_cloud
-from tests.support.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
-from tests.support.relay import shown, was_relayed
-from tests.support.scoped_plans import (
+from pyengine.client.terraform.plan_file import read_plan
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.relay import shown, was_relayed
+from tests.support.modules.company import ALIAS, EDITS, FILES, PROVIDER, cloud_variables
+from tests.support.modules.scoped_plans import (
     block_of,
     files_of,
     install_providers,
@@ -16,7 +16,7 @@ from tests.support.scoped_plans import (
     run,
     skip_checksums,
 )
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.scoped_plans import (
+from tests.support.modules.scoped_plans import (
     CHAIN,
     apply_scope,
     edited,
@@ -13,9 +12,10 @@ from tests.support.scoped_plans import (
     kl,
     plan_with_kl,
 )
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
-from tests.support.waiting import wait_for
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import Backend
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.scoped_plans import (
+from tests.support.modules.scoped_plans import (
     CHAIN,
     apply_scope,
     differences,
@@ -15,8 +15,8 @@ from tests.support.scoped_plans import (
     plan_with_kl,
     write_version,
 )
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.modules.terraform import Terraform
+from tests.support.servers.service import Backend
 
 pytestmark = pytest.mark.slow
 

@@ -4,13 +4,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.choosing import some
-from tests.support.construct import Construct
-from tests.support.constructs import TERRAFORM
-from tests.support.constructs_opentofu import ENCRYPTION, OPENTOFU, OPENTOFU_1_12
-from tests.support.scoped_plans import differences, edited, kl, plan_scope
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform, programs, require_opentofu_1_12
+from tests.support.modules.construct import Construct
+from tests.support.modules.constructs import TERRAFORM
+from tests.support.modules.constructs_opentofu import ENCRYPTION, OPENTOFU, OPENTOFU_1_12
+from tests.support.modules.scoped_plans import differences, edited, kl, plan_scope
+from tests.support.modules.terraform import Folders, Terraform, programs, require_opentofu_1_12
+from tests.support.processes.choosing import some
+from tests.support.servers.service import Backend
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.choosing import some
-from tests.support.scoped_plans import applied, commit, inputs, run, saved_plan
-from tests.support.terraform import programs, require_opentofu_1_12
+from tests.support.modules.scoped_plans import applied, commit, inputs, run, saved_plan
+from tests.support.modules.terraform import programs, require_opentofu_1_12
+from tests.support.processes.choosing import some
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.choosing import some
-from tests.support.scoped_plans import (
+from tests.support.modules.scoped_plans import (
     applied,
     effects,
     full_plan,
@@ -14,8 +13,9 @@ from tests.support.scoped_plans import (
     saved_plan,
     write_version,
 )
-from tests.support.service import running_server
-from tests.support.terraform import Terraform
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.choosing import some
+from tests.support.servers.service import running_server
 
 ARCHIVE = """
 data "archive_file" "code" {
@@ -355,7 +355,7 @@ R "c" { input = "{{one=>two}}" }
     assert "left out: terraform_data.a: update in the unscoped plan" in done.err
     assert "left out: terraform_data.b: update, with other values" in done.err
     fault = """
-from pyengine._workflows.configuration.scratch import Scratch
+from pyengine.client.configuration.cutting.scratch import Scratch
 Scratch._cut = lambda *args, real=Scratch._cut: real(*args).replace(b"two", b"three")
 """
     assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1, fault).err

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.proxy import losing_answers
-from tests.support.scoped_plans import applied, commit, inputs, kl, run, write_version
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import applied, commit, inputs, kl, run, write_version
+from tests.support.network.proxy import losing_answers
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info
 
 TWO = 'R "a" { input = {{1=>2}} }\n-- b.tf --\nR "b" { input = [{{1=>2}}, T.a.id] }'
 WORKING = """

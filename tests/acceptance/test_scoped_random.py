@@ -7,11 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.configurations import Configuration
-from tests.support.scoped_plans import differences, full_plan, is_native, kl, needed, plan_scope
-from tests.support.service import Server
-from tests.support.terraform import Folders, Terraform, programs
-from tests.support.time_limits import HOUR, MINUTE
+from tests.support.modules.configurations import Configuration
+from tests.support.modules.scoped_plans import (
+    differences,
+    full_plan,
+    is_native,
+    kl,
+    needed,
+    plan_scope,
+)
+from tests.support.modules.terraform import Folders, Terraform, programs
+from tests.support.processes.time_limits import HOUR, MINUTE
+from tests.support.servers.service import Server
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

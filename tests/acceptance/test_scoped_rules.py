@@ -5,9 +5,8 @@ test_scoped_constructs.py covers the constructs of the language.
 
 import pytest
 
-from tests.support.choosing import some
-from tests.support.construct import Construct
-from tests.support.scoped_plans import (
+from tests.support.modules.construct import Construct
+from tests.support.modules.scoped_plans import (
     CHAIN,
     apply_scope,
     differences,
@@ -19,8 +18,9 @@ from tests.support.scoped_plans import (
     plan_scope,
     plan_with_kl,
 )
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.choosing import some
+from tests.support.servers.service import Backend
 
 pytestmark = pytest.mark.slow
 

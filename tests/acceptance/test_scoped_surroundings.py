@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.scoped_plans import apply_scope, edited, inputs, kl
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import apply_scope, edited, inputs, kl
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import Backend
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

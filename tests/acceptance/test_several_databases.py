@@ -12,12 +12,12 @@ import pytest
 
 from pyengine import install
 from server.auth import COOKIE
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.placing import fetch_rows, move_environment, run_kld
-from tests.support.refreshing import Refreshing, thing, widget
-from tests.support.service import Server, running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import Refreshing, thing, widget
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.placing import fetch_rows, move_environment, run_kld
+from tests.support.servers.service import Server, running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -4,11 +4,11 @@ from contextlib import closing
 
 import pytest
 
-from pyengine._workflows.planning.entry import plan_request
-from pyengine._workflows.planning.planner import Planner
-from pyengine._workflows.planning.preparing.root_module import RootModule
-from pyengine._workflows.planning.request import Request
-from tests.support.scoped_plans import applied, kl
+from pyengine.client.planning.entry import plan_request
+from pyengine.client.planning.planner import Planner
+from pyengine.client.planning.preparing.root_module import RootModule
+from pyengine.client.planning.request import Request
+from tests.support.modules.scoped_plans import applied, kl
 
 TEXT = """
 variable "word" {}

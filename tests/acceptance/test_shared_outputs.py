@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import encoded, lock_info, state
-from tests.support.scoped_plans import run
+from tests.support.modules.scoped_plans import run
+from tests.support.states.documents import encoded, lock_info, state
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, Team
+from tests.support.teams.branches import APPLY, PAUSE, Team
 
 pytestmark = pytest.mark.slow
 

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from pyengine._workflows.terraform.binary import TerraformBinary
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform
-from tests.support.waiting import wait_for
+from pyengine.client.terraform.binary import TerraformBinary
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.waiting import wait_for
 
 WAITING = """
 resource "terraform_data" "slow" {
@@ -31,8 +31,8 @@ os.write(1, b"saved\\n")
 RUN = """
 import sys
 from pathlib import Path
-from pyengine._workflows.terraform import signals
-from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine.client.terraform import signals
+from pyengine.client.terraform.binary import TerraformBinary
 
 must_forward = signals.Witness.must_forward
 def logged(witness):

@@ -4,10 +4,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.equality import objects
-from tests.support.scoped_plans import run
-from tests.support.service import Backend
-from tests.support.terraform import Folders, Terraform
+from tests.support.modules.scoped_plans import run
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.servers.service import Backend
+from tests.support.states.equality import objects
 
 pytestmark = pytest.mark.opentofu
 

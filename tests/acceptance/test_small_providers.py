@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cloud import find_mirror
-from tests.support.equality import objects
-from tests.support.scoped_plans import kl
-from tests.support.service import Backend
-from tests.support.terraform import Terraform
+from tests.support.clouds.cloud import find_mirror
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform
+from tests.support.servers.service import Backend
+from tests.support.states.equality import objects
 
 pytestmark = [pytest.mark.slow, pytest.mark.opentofu]
 

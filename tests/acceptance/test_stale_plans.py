@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, SKIP, Team
+from tests.support.teams.branches import APPLY, PAUSE, SKIP, Team
 
 pytestmark = pytest.mark.slow
 

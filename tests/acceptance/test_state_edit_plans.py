@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
 
 pytestmark = pytest.mark.variant
 

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.guarded import Guarded
-from tests.support.relay import relaying, was_relayed
-from tests.support.scoped_plans import install_providers, kl, run, write_version
-from tests.support.service import running_server
-from tests.support.terraform import without_times
+from tests.support.clouds.relay import relaying, was_relayed
+from tests.support.modules.scoped_plans import install_providers, kl, run, write_version
+from tests.support.modules.terraform import without_times
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.slow
 

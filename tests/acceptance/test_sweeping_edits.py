@@ -4,7 +4,8 @@ import json
 
 import pytest
 
-from tests.support.loops import (
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.loops import (
     APPLY,
     COUNT_INSTANCES,
     LOW_LIMITS,
@@ -13,8 +14,7 @@ from tests.support.loops import (
     compare,
     planned_instances,
 )
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.scoped_plans import install_providers, run
+from tests.support.modules.scoped_plans import install_providers, run
 
 pytestmark = pytest.mark.slow
 

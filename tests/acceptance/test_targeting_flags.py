@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.disk import REQUIRED, install_disk, item
-from tests.support.scoped_plans import CHAIN, applied, inputs, run
+from tests.support.clouds.disk import REQUIRED, install_disk, item
+from tests.support.modules.scoped_plans import CHAIN, applied, inputs, run
 
 
 def _apply(terraform, flags, *, is_saved):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import run, write_version
+from tests.support.modules.scoped_plans import run, write_version
 
 MACHINES = """
 R "vm" { for_each = toset(["web", "db", "mail"]) }

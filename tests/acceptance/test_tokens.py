@@ -9,11 +9,11 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.certificates import self_signed
-from tests.support.clusters import Cluster, Database
-from tests.support.scoped_plans import kl
-from tests.support.service import serving
-from tests.support.terraform import Folders, Terraform
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Folders, Terraform
+from tests.support.network.certificates import self_signed
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.service import serving
 
 pytestmark = pytest.mark.opentofu
 

@@ -5,8 +5,8 @@ from fnmatch import filter as matching
 
 import pytest
 
-from tests.support.scoped_plans import install_providers, skip_checksums
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.scoped_plans import install_providers, skip_checksums
+from tests.support.modules.terraform import Terraform, programs
 
 pytestmark = pytest.mark.costly
 

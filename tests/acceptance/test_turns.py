@@ -4,10 +4,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.branches import APPLY, PAUSE, Team
-from tests.support.parents import Company
-from tests.support.scoped_plans import kl
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import kl
+from tests.support.processes.waiting import wait_for
+from tests.support.teams.branches import APPLY, PAUSE, Team
+from tests.support.teams.parents import Company
 
 pytestmark = pytest.mark.slow
 

@@ -4,13 +4,13 @@ from contextlib import ExitStack
 
 import pytest
 
-from pyengine._workflows.applying.saved_plan import read_manifest
-from pyengine._workflows.applying.turn_facts import UnknownAttribute
-from tests.support.branches import APPLY, PAUSE, Engineer, Team
-from tests.support.disk import REQUIRED, install_disk
-from tests.support.parents import GROUP_WRITE
-from tests.support.scoped_plans import kl, write_version
-from tests.support.waiting import wait_for
+from pyengine.client.applying.saved_plan import read_manifest
+from pyengine.client.applying.turn_facts import UnknownAttribute
+from tests.support.clouds.disk import REQUIRED, install_disk
+from tests.support.modules.scoped_plans import kl, write_version
+from tests.support.processes.waiting import wait_for
+from tests.support.teams.branches import APPLY, PAUSE, Engineer, Team
+from tests.support.teams.parents import GROUP_WRITE
 
 pytestmark = pytest.mark.slow
 

@@ -6,14 +6,14 @@ from fnmatch import fnmatch
 
 import pytest
 
-from tests.support.chat import running_chat
-from tests.support.cloud import running_cloud
-from tests.support.hand_made import SECRET, TAGS, Hands
-from tests.support.listing import let_time_pass, remove_everything
-from tests.support.live_cloud import LiveCloud, with_checksums
-from tests.support.pages import PAGES
-from tests.support.scoped_plans import kl
-from tests.support.terraform import programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.hand_made import SECRET, TAGS, Hands
+from tests.support.clouds.listing import let_time_pass, remove_everything
+from tests.support.clouds.live_cloud import LiveCloud, with_checksums
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import programs
+from tests.support.network.chat import running_chat
+from tests.support.project.pages import PAGES
 
 pytestmark = [
     pytest.mark.slow,

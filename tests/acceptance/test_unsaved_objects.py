@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.support.scoped_plans import kl
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import kl
+from tests.support.processes.waiting import wait_for
 
 WORKING = """
 resource "terraform_data" "first" { triggers_replace = 1 }

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.support.branches import APPLY, SKIP, STOP, Team
+from tests.support.teams.branches import APPLY, SKIP, STOP, Team
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.branches import APPLY
-from tests.support.scoped_plans import is_native, run
+from tests.support.modules.scoped_plans import is_native, run
+from tests.support.teams.branches import APPLY
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import lock_info, output, resource, state
-from tests.support.scoped_plans import inputs, kl, run, write_version
+from tests.support.modules.scoped_plans import inputs, kl, run, write_version
+from tests.support.states.documents import lock_info, output, resource, state
 
 READER = """
 data "terraform_remote_state" "shop" {

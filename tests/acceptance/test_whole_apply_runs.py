@@ -1,6 +1,6 @@
 """A plain kl apply is a row of kl.apply_runs, too."""
 
-from tests.support.scoped_plans import commit, run, write_version
+from tests.support.modules.scoped_plans import commit, run, write_version
 
 FAILS_ONCE = 'R "a" {\nprovisioner "local-exec" { command = "exit {{3=>0}}" }\n}'
 

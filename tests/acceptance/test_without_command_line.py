@@ -7,14 +7,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.policies import stored
-from tests.support.scoped_plans import kl
+from tests.support.modules.scoped_plans import kl
+from tests.support.states.policies import stored
 
+HEADLESS = Path(__file__).parents[1] / "support/processes/headless.py"
 HEADLESS = f"""
 import os, runpy, sys
 del os.environ["TF_INPUT"]
 sys.modules.update(click=None, cli=None, rich=None)  # importing them now fails
-runpy.run_path({str(Path(__file__).parents[1] / "support" / "headless.py")!r}, run_name="__main__")
+runpy.run_path({str(HEADLESS)!r}, run_name="__main__")
 """
 TEXT = """
 variable "word" { description = "Any word" }

@@ -4,10 +4,10 @@ import shlex
 
 import pytest
 
-from tests.support.comment_api import running_api
-from tests.support.github_runner import GitHub
-from tests.support.gitlab_runner import GitLab, extended
-from tests.support.identity import running_issuer
+from tests.support.network.comment_api import running_api
+from tests.support.network.identity import running_issuer
+from tests.support.teams.github_runner import GitHub
+from tests.support.teams.gitlab_runner import GitLab, extended
 
 pytestmark = pytest.mark.slow
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.disk import REQUIRED, install_disk, use_account
-from tests.support.pages import PAGES, blocks
-from tests.support.scoped_plans import install_providers, kl
+from tests.support.clouds.disk import REQUIRED, install_disk, use_account
+from tests.support.modules.scoped_plans import install_providers, kl
+from tests.support.project.pages import PAGES, blocks
 
 pytestmark = pytest.mark.costly
 

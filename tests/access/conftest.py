@@ -6,10 +6,10 @@ import pytest
 from click.testing import CliRunner
 
 from server import commands
-from tests.support.client import Kl
-from tests.support.guarded import Guarded
-from tests.support.identity import running_issuer
-from tests.support.service import running_server
+from tests.support.network.identity import running_issuer
+from tests.support.processes.client import Kl
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
 
 
 @pytest.fixture(scope="session")

@@ -13,15 +13,15 @@ from click.testing import CliRunner
 from playwright.sync_api import sync_playwright
 
 from server.commands import kld
-from tests.support import scoped_plans
-from tests.support.browsing import launch
-from tests.support.certificates import self_signed
-from tests.support.client import ROOT, start
-from tests.support.daemons import free_ports, require
-from tests.support.documents import instance, resource, state
-from tests.support.nginx import listening, running_nginx
-from tests.support.service import serving
-from tests.support.terraform import Folders, programs
+from tests.support.modules import scoped_plans
+from tests.support.modules.terraform import Folders, programs
+from tests.support.network.certificates import self_signed
+from tests.support.network.nginx import listening, running_nginx
+from tests.support.processes.client import ROOT, start
+from tests.support.servers.browsing import launch
+from tests.support.servers.daemons import free_ports, require
+from tests.support.servers.service import serving
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

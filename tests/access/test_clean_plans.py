@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.applied_state import MERGE, A, State
+from tests.support.states.applied_state import MERGE, A, State
 
 
 @pytest.mark.parametrize("may_write", [True, False])

@@ -10,8 +10,8 @@ import pytest
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.routes import routes
+from tests.support.servers.routes import routes
+from tests.support.states.documents import instance, lock_info, resource, state
 
 STATE, MINE, RUN = "walk/app", "terraform_data.mine", str(uuid.uuid4())
 SECRET, THEIRS = "planted-secret", "theirs"

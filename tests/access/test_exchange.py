@@ -7,10 +7,10 @@ import httpx
 import jwt
 import pytest
 
-from pyengine.pkce import challenge_of
-from tests.support.documents import resource, state
-from tests.support.identity import Issuer, running_issuer
-from tests.support.service import running_server
+from pyengine.network.pkce import challenge_of
+from tests.support.network.identity import Issuer, running_issuer
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 SHA = "4f1c2d9e" * 5
 MAIN = {"repository_id": "74", "ref": "refs/heads/main"}

@@ -9,9 +9,9 @@ import pytest
 from click.testing import CliRunner
 
 from server import commands
-from tests.support.documents import instance, lock_info, remote_state, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, remote_state, resource, state
 
 WRITE = ["state:read", "state:write"]
 OUTPUTS = {"vpc": {"value": "vpc-1", "type": "string"}}

@@ -5,12 +5,12 @@ import uuid
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
-from tests.support.guarded import Guarded
-from tests.support.monorepo import Monorepo
-from tests.support.placing import move_environment
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
+from tests.support.teams.monorepo import Monorepo
 
 JOBS = "terraform_data.jobs"
 needs_terraform = pytest.mark.skipif(

@@ -5,9 +5,9 @@ import uuid
 import jwt
 import pytest
 
-from pyengine.pkce import challenge_of
-from tests.support.identity import Issuer, running_issuer
-from tests.support.service import running_server
+from pyengine.network.pkce import challenge_of
+from tests.support.network.identity import Issuer, running_issuer
+from tests.support.servers.service import running_server
 
 TOO_MANY = "has left out the groups, because there are too many"
 OVERAGE = {"_claim_names": {"groups": "src1"}, "_claim_sources": {"src1": {"endpoint": "unused"}}}

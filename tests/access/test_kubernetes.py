@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.support.certificates import self_signed
-from tests.support.daemons import free_ports
-from tests.support.real_services import running_api_server, running_etcd
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.clouds.real_services import running_api_server, running_etcd
+from tests.support.network.certificates import self_signed
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.daemons import free_ports
+from tests.support.servers.service import running_server
 
 ACCOUNTS = "/api/v1/namespaces/default/serviceaccounts"
 PUBLIC_KEYS = {

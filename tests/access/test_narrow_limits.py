@@ -4,9 +4,9 @@ import uuid
 
 import pytest
 
-from tests.support.documents import remote_state, resource, state
-from tests.support.monorepo import Monorepo
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.states.documents import remote_state, resource, state
+from tests.support.teams.monorepo import Monorepo
 
 
 @pytest.mark.slow

@@ -1,6 +1,6 @@
 """The users of an object, for tokens with few permissions."""
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 ID = "0f3c8e5a-7a0e-4c1d-9a55-1d2f3b4c5d6e"
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 OUTPUTS = {"vpc": {"value": "vpc-1", "type": "string"}}
 READ, WRITE, READ_OUTPUTS = (

@@ -7,11 +7,11 @@ import uuid
 
 import pytest
 
-from pyengine._workflows.client import sign_in_expiry
+from pyengine.client.connections import sign_in_expiry
 from pyengine.settings import trust
-from tests.support.documents import resource, state
-from tests.support.monorepo import Monorepo
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.states.documents import resource, state
+from tests.support.teams.monorepo import Monorepo
 
 ANN, BOB = "ann@example.com", "bob@example.com"
 GRANTS = (

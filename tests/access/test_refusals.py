@@ -9,8 +9,8 @@ import pytest
 
 from pyengine.settings import load, trust
 from server.commands import main
-from tests.support.comment_api import running_api
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.network.comment_api import running_api
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, resource, state
+from tests.support.states.documents import ENCRYPTED, resource, state
 
 
 def request_key(guarded, token, name, slice_name=""):

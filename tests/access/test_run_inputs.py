@@ -4,7 +4,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.states.documents import instance, lock_info, resource, state
 
 
 @pytest.fixture

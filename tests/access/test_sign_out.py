@@ -7,11 +7,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import httpx
 import pytest
 
-from pyengine._workflows.client import sign_in_expiry
+from pyengine.client.connections import sign_in_expiry
 from pyengine.settings import trust
-from tests.support.daemons import free_ports
-from tests.support.documents import resource, state
-from tests.support.service import running_server
+from tests.support.servers.daemons import free_ports
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 
 @pytest.fixture

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import lock_info, state
-from tests.support.scoped_plans import apply_scope, inputs, kl
-from tests.support.terraform import Folders, programs
+from tests.support.modules.scoped_plans import apply_scope, inputs, kl
+from tests.support.modules.terraform import Folders, programs
+from tests.support.states.documents import lock_info, state
 
 
 @pytest.mark.slow

@@ -4,11 +4,11 @@ import uuid
 
 import pytest
 
-from tests.support.applied_state import COMMIT, A
-from tests.support.branches import APPLY, STOP, WARNING, Team
-from tests.support.documents import instance, resource, state
-from tests.support.scoped_plans import is_native
-from tests.support.terraform import Folders, programs
+from tests.support.modules.scoped_plans import is_native
+from tests.support.modules.terraform import Folders, programs
+from tests.support.states.applied_state import COMMIT, A
+from tests.support.states.documents import instance, resource, state
+from tests.support.teams.branches import APPLY, STOP, WARNING, Team
 
 SHOP = """
 -- web.tf --

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.states.documents import instance, lock_info, resource, state
 
 
 @pytest.fixture

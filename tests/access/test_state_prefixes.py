@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 NAMES = ("shop", "shop/prod", "shop/prod/eu", "shop/production", "shop-old", "shopping/prod")
 

@@ -4,8 +4,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.findings import AWS, Team
-from tests.support.listing import ACCOUNT, LOGS, REGION, found, log_group, run_listing
+from tests.support.clouds.listing import ACCOUNT, LOGS, REGION, found, log_group, run_listing
+from tests.support.states.findings import AWS, Team
 
 READS = ("list_unmanaged", "count_unmanaged", "unmanaged_gaps", "list_unmanaged_rules")
 NAME = "hand-made-k7"

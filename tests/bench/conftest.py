@@ -8,9 +8,9 @@ from tests.bench import record_file
 from tests.bench.meter import running_meter
 from tests.bench.results import Results
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
-from tests.support.clusters import NEWEST, running_cluster
-from tests.support.measuring import fill_database
-from tests.support.service import running_server
+from tests.support.estates.measuring import fill_database
+from tests.support.servers.clusters import NEWEST, running_cluster
+from tests.support.servers.service import running_server
 
 
 def pytest_configure(config):
@@ -19,7 +19,7 @@ def pytest_configure(config):
     if runs_benchmarks and NEWEST != record_file.POSTGRESQL:
         pytest.exit(
             f"the record is from PostgreSQL {record_file.POSTGRESQL}, but the tests would use"
-            f" {NEWEST}; run: .venv/bin/python -m tests.support.prerequisites --newest",
+            f" {NEWEST}; run: .venv/bin/python -m tests.support.processes.prerequisites --newest",
             returncode=pytest.ExitCode.USAGE_ERROR,
         )
 

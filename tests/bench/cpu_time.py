@@ -7,9 +7,9 @@ from statistics import median
 
 import psutil
 
-from tests.support.costs import postmaster
-from tests.support.measuring import cpu_clock, process_of
-from tests.support.service import Server
+from tests.support.estates.measuring import cpu_clock, process_of
+from tests.support.processes.costs import postmaster
+from tests.support.servers.service import Server
 
 Operation = Callable[[], object]
 

@@ -17,12 +17,12 @@ from tests.bench.results import (
     TERRAFORM_RUNS,
     Results,
 )
-from tests.support import forking
-from tests.support.clusters import Database
-from tests.support.measuring import flush_statistics
-from tests.support.rest_cloud import RestCloud, running_rest_cloud
-from tests.support.service import Server, running_server
-from tests.support.terraform import Folders, programs
+from tests.support.clouds.rest_cloud import RestCloud, running_rest_cloud
+from tests.support.estates.measuring import flush_statistics
+from tests.support.modules.terraform import Folders, programs
+from tests.support.processes import forking
+from tests.support.servers.clusters import Database
+from tests.support.servers.service import Server, running_server
 
 # The rows are those that sequential scans return, and the entries that index scans return.
 _STATISTICS: Final = """

@@ -13,12 +13,12 @@ import pytest
 from tests.bench.meter import running_meter
 from tests.bench.results import CONSTANT, LINEAR
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
-from tests.support import aged_estate
-from tests.support.aged_estate import APP, NETWORK, Estate, Team
-from tests.support.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
-from tests.support.measuring import settle
-from tests.support.scoped_plans import run
-from tests.support.service import running_server
+from tests.support.estates import aged_estate
+from tests.support.estates.aged_estate import APP, NETWORK, Estate, Team
+from tests.support.estates.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
+from tests.support.estates.measuring import settle
+from tests.support.modules.scoped_plans import run
+from tests.support.servers.service import running_server
 
 pytestmark = pytest.mark.bench
 

@@ -6,10 +6,15 @@ import pytest
 
 from tests.bench.meter import running_meter, use_repeatable_ids
 from tests.bench.results import CONSTANT, LINEAR
-from tests.support import aws_estate
-from tests.support.aws_estate import ALL_STATES_QUERIES, FIRST, ONE_STATE_QUERIES, with_facts
-from tests.support.measuring import settle
-from tests.support.typed_views import renew
+from tests.support.estates import aws_estate
+from tests.support.estates.aws_estate import (
+    ALL_STATES_QUERIES,
+    FIRST,
+    ONE_STATE_QUERIES,
+    with_facts,
+)
+from tests.support.estates.measuring import settle
+from tests.support.servers.typed_views import renew
 
 pytestmark = pytest.mark.bench
 

@@ -5,15 +5,15 @@ import uuid
 
 import pytest
 
-from pyengine._workflows.git import patches
-from pyengine._workflows.git.command import output
-from pyengine._workflows.git.history import Branch
-from pyengine._workflows.git.replay import Replays
-from pyengine._workflows.git.work_tree import read_work_tree
+from pyengine.client.git import patches
+from pyengine.client.git.command import output
+from pyengine.client.git.history import Branch
+from pyengine.client.git.replay import Replays
+from pyengine.client.git.work_tree import read_work_tree
 from tests.bench.results import CONSTANT
-from tests.support.branches import BASE_PLAN, Team, shell
-from tests.support.measuring import settle
-from tests.support.scoped_plans import run
+from tests.support.estates.measuring import settle
+from tests.support.modules.scoped_plans import run
+from tests.support.teams.branches import BASE_PLAN, Team, shell
 
 pytestmark = pytest.mark.bench
 

@@ -3,16 +3,16 @@
 import pytest
 
 from tests.bench.results import CLOUD_REQUESTS, CONSTANT, PLANNED_INSTANCES
-from tests.support import loops, scenes
-from tests.support.cloud import running_cloud
-from tests.support.guarded import Guarded
-from tests.support.live_cloud import LiveCloud
-from tests.support.measuring import settle
-from tests.support.merges import WORKFLOW, Pipeline
-from tests.support.real_services import running_kubernetes
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scoped_plans import run
-from tests.support.service import running_server
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.live_cloud import LiveCloud
+from tests.support.clouds.real_services import running_kubernetes
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.estates.measuring import settle
+from tests.support.modules import loops, scenes
+from tests.support.modules.scoped_plans import run
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.teams.merges import WORKFLOW, Pipeline
 
 pytestmark = pytest.mark.bench
 

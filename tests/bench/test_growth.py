@@ -11,11 +11,11 @@ import pytest
 
 from tests.bench.cpu_time import cpu_ratio
 from tests.bench.results import LINEAR
-from tests.support.documents import instance, resource, state
-from tests.support.engine import ask
-from tests.support.findings import Team, aws, port
-from tests.support.layers import layered
-from tests.support.measuring import fill_cache, settle
+from tests.support.estates.layers import layered
+from tests.support.estates.measuring import fill_cache, settle
+from tests.support.servers.engine import ask
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.findings import Team, aws, port
 
 pytestmark = pytest.mark.bench
 

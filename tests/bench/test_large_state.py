@@ -5,8 +5,8 @@ import math
 import pytest
 
 from tests.bench.results import LINEAR
-from tests.support import real_aws
-from tests.support.measuring import settle
+from tests.support.estates import real_aws
+from tests.support.estates.measuring import settle
 
 pytestmark = pytest.mark.bench
 

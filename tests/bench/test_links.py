@@ -3,9 +3,9 @@
 import pytest
 
 from tests.bench.results import CONSTANT, LINEAR
-from tests.support.documents import state
-from tests.support.measuring import fill_cache, settle
-from tests.support.references import make
+from tests.support.estates.measuring import fill_cache, settle
+from tests.support.states.documents import state
+from tests.support.states.references import make
 
 pytestmark = pytest.mark.bench
 

@@ -7,10 +7,10 @@ import pytest
 from pyengine.install import tree
 from tests.bench.meter import use_repeatable_ids
 from tests.bench.results import CONSTANT, LINEAR
-from tests.support import many_states, policy_estate
-from tests.support.forking import KL
-from tests.support.measuring import fill_cache, settle
-from tests.support.terraform import Terraform
+from tests.support.estates import many_states, policy_estate
+from tests.support.estates.measuring import fill_cache, settle
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.forking import KL
 
 pytestmark = pytest.mark.bench
 

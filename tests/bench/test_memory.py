@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.support import big_state
-from tests.support.cloud import running_cloud
-from tests.support.company import ALIAS, cloud_variables
-from tests.support.costs import cost, peak_memory
-from tests.support.measuring import large_body, memory_rise, request
-from tests.support.scoped_plans import install_providers, kl
-from tests.support.terraform import Folders, programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.estates.measuring import large_body, memory_rise, request
+from tests.support.modules import big_state
+from tests.support.modules.company import ALIAS, cloud_variables
+from tests.support.modules.scoped_plans import install_providers, kl
+from tests.support.modules.terraform import Folders, programs
+from tests.support.processes.costs import cost, peak_memory
 
 pytestmark = pytest.mark.bench
 

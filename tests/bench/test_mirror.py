@@ -3,13 +3,13 @@
 import pytest
 
 from tests.bench.results import CLOUD_REQUESTS, CONSTANT
-from tests.support.buckets import aws_variables
-from tests.support.costs import cost
-from tests.support.documents import encoded, resource, state
-from tests.support.forking import KL
-from tests.support.measuring import settle
-from tests.support.static_bucket import static_bucket
-from tests.support.terraform import Terraform
+from tests.support.clouds.buckets import aws_variables
+from tests.support.clouds.static_bucket import static_bucket
+from tests.support.estates.measuring import settle
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.costs import cost
+from tests.support.processes.forking import KL
+from tests.support.states.documents import encoded, resource, state
 
 pytestmark = pytest.mark.bench
 

@@ -6,17 +6,17 @@ from itertools import product
 import pytest
 
 from tests.bench.results import CONSTANT, LINEAR, LOADED_OBJECTS, PLANNED_INSTANCES
-from tests.support import big_state, loops, rest_root
-from tests.support.measuring import settle
-from tests.support.monorepo import Monorepo
-from tests.support.rest_cloud import PROVIDER
-from tests.support.scoped_plans import install_providers, run
+from tests.support.clouds.rest_cloud import PROVIDER
+from tests.support.estates.measuring import settle
+from tests.support.modules import big_state, loops, rest_root
+from tests.support.modules.scoped_plans import install_providers, run
+from tests.support.teams.monorepo import Monorepo
 
 pytestmark = pytest.mark.bench
 
 _ONE_UPDATE = "0 to add, 1 to change, 0 to destroy"
 _NO_ENTRIES = """
-from pyengine._workflows.planning.caching.entries import probe
+from pyengine.client.planning.caching.entries import probe
 probe._MIN_OBJECTS = 1_000_000
 """
 _GRANTS = """

@@ -8,12 +8,12 @@ import pytest
 from tests.bench.meter import running_meter
 from tests.bench.results import LINEAR
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
-from tests.support.dated_estate import DatedState, upload
-from tests.support.documents import lock_info
-from tests.support.measuring import cpu_milliseconds, settle
-from tests.support.questions import QUESTIONS
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.estates.dated_estate import DatedState, upload
+from tests.support.estates.measuring import cpu_milliseconds, settle
+from tests.support.estates.questions import QUESTIONS
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.bench
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.activity import apply, refresh
+from tests.support.states.activity import apply, refresh
 
 pytestmark = pytest.mark.bench
 

@@ -3,10 +3,11 @@
 import pytest
 
 from tests.bench.results import CONSTANT
-from tests.support import large, rest_root
-from tests.support.findings import ANYWHERE, Team, aws, port
-from tests.support.measuring import settle
-from tests.support.scoped_plans import kl
+from tests.support.estates import large
+from tests.support.estates.measuring import settle
+from tests.support.modules import rest_root
+from tests.support.modules.scoped_plans import kl
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 pytestmark = pytest.mark.bench
 

@@ -3,12 +3,12 @@
 import msgspec
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.planning.reverts.shared_values import Hasher, hash_values
 from tests.bench.results import CONSTANT
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.measuring import settle
-from tests.support.plans import begin_apply, call, create_plan
+from tests.support.estates.measuring import settle
+from tests.support.servers.plans import begin_apply, call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.bench
 

@@ -5,9 +5,9 @@ import uuid
 import pytest
 
 from tests.bench.results import CONSTANT
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.measuring import settle
-from tests.support.plans import begin_apply, call, create_plan
+from tests.support.estates.measuring import settle
+from tests.support.servers.plans import begin_apply, call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.bench
 

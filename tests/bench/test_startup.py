@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from tests.bench.results import MODULES
-from tests.support.scoped_plans import CHAIN, applied, run
-from tests.support.terraform import Folders, programs
+from tests.support.modules.scoped_plans import CHAIN, applied, run
+from tests.support.modules.terraform import Folders, programs
 
 pytestmark = pytest.mark.bench
 

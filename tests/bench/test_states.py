@@ -5,11 +5,18 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from tests.bench.results import CONSTANT
-from tests.support import large, real_aws
-from tests.support.documents import instance, lock_info, output, remote_state, resource, state
-from tests.support.engine import ask, node
-from tests.support.measuring import Writer, fill_cache, flush_statistics, settle
-from tests.support.scoped_plans import kl
+from tests.support.estates import large, real_aws
+from tests.support.estates.measuring import Writer, fill_cache, flush_statistics, settle
+from tests.support.modules.scoped_plans import kl
+from tests.support.servers.engine import ask, node
+from tests.support.states.documents import (
+    instance,
+    lock_info,
+    output,
+    remote_state,
+    resource,
+    state,
+)
 
 pytestmark = pytest.mark.bench
 

@@ -7,11 +7,18 @@ import pytest
 
 from tests.bench.cpu_time import cpu_ratio
 from tests.bench.results import TIMING
-from tests.support import big_state, real_aws, rest_root
-from tests.support.measuring import fill_cache, insert_jsonb, large_body, request, select_jsonb
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Folders, programs
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.estates import real_aws
+from tests.support.estates.measuring import (
+    fill_cache,
+    insert_jsonb,
+    large_body,
+    request,
+    select_jsonb,
+)
+from tests.support.modules import big_state, rest_root
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Folders, programs
 
 pytestmark = pytest.mark.bench
 

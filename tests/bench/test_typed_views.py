@@ -4,10 +4,10 @@ from statistics import median
 
 import pytest
 
-from tests.support import real_aws
-from tests.support.measuring import cpu_milliseconds, settle, sizes
-from tests.support.typed_views import renew
-from tests.support.writing import put
+from tests.support.estates import real_aws
+from tests.support.estates.measuring import cpu_milliseconds, settle, sizes
+from tests.support.servers.typed_views import renew
+from tests.support.servers.writing import put
 
 pytestmark = pytest.mark.bench
 

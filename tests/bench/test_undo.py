@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.measuring import settle
+from tests.support.estates.measuring import settle
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.bench
 

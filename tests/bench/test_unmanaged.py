@@ -3,15 +3,15 @@
 import pytest
 
 from tests.bench.results import CLOUD_REQUESTS, CONSTANT
-from tests.support.cloud import PROVIDER, find_mirror, running_cloud
-from tests.support.company import cloud_variables
-from tests.support.findings import Team
-from tests.support.forking import KL
-from tests.support.hand_made import REGION, Hands
-from tests.support.listing import LOGS, Listing, found, log_group, remove_everything
-from tests.support.live_cloud import LiveCloud
-from tests.support.measuring import settle
-from tests.support.terraform import Terraform
+from tests.support.clouds.cloud import PROVIDER, find_mirror, running_cloud
+from tests.support.clouds.hand_made import REGION, Hands
+from tests.support.clouds.listing import LOGS, Listing, found, log_group, remove_everything
+from tests.support.clouds.live_cloud import LiveCloud
+from tests.support.estates.measuring import settle
+from tests.support.modules.company import cloud_variables
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.forking import KL
+from tests.support.states.findings import Team
 
 pytestmark = pytest.mark.bench
 

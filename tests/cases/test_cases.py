@@ -13,9 +13,9 @@ from urllib.parse import unquote
 import httpx
 import pytest
 
-from tests.support.documents import Json
-from tests.support.equality import canonical
-from tests.support.service import Backend, Server
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import Json
+from tests.support.states.equality import canonical
 
 HERE = Path(__file__).parent
 R = "null_resource"

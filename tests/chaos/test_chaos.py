@@ -28,16 +28,16 @@ import psycopg
 import pytest
 
 from pyengine.embedded import EmbeddedServer
-from tests.support.chaos_client import IN_SLICE, address_of, new_state, scope_of
-from tests.support.chaos_history import Notes, check, describe_lock
-from tests.support.documents import encoded, lock_info
-from tests.support.proxy import Proxy, losing_answers
-from tests.support.service import Backend, serving
-from tests.support.waiting import wait_for
+from tests.support.network.proxy import Proxy, losing_answers
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.chaos_client import IN_SLICE, address_of, new_state, scope_of
+from tests.support.servers.chaos_history import Notes, check, describe_lock
+from tests.support.servers.service import Backend, serving
+from tests.support.states.documents import encoded, lock_info
 
 pytestmark = pytest.mark.slow
 
-# The clients of one state. tests/support/chaos_client.py tells what they do.
+# The clients of one state. tests/support/servers/chaos_client.py tells what they do.
 KINDS = (
     "backend",
     "slice",
@@ -78,7 +78,7 @@ class World:
         notes = self.folder / f"{name}.notes"
         notes.touch()
         words = [self.proxy.url, state, kind, name, str(notes), str(self.chance.random())]
-        command = [sys.executable, "-m", "tests.support.chaos_client", *words]
+        command = [sys.executable, "-m", "tests.support.servers.chaos_client", *words]
         client = subprocess.Popen(command, start_new_session=True)
         self.clients[state, kind, name] = client
         self.stack.callback(_send, client, signal.SIGKILL)  # if the test fails

@@ -12,13 +12,13 @@ import psycopg
 import pytest
 
 from pyengine import install
-from tests.support.client import start
-from tests.support.daemons import accepts
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.patroni import cluster_url, patroni_cluster
-from tests.support.service import serving
-from tests.support.terraform import Terraform, programs
-from tests.support.waiting import wait_for
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.client import start
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.daemons import accepts
+from tests.support.servers.patroni import cluster_url, patroni_cluster
+from tests.support.servers.service import serving
+from tests.support.states.documents import instance, lock_info, resource, state
 
 CONFIGURATION = """
 resource "terraform_data" "before" { count = 5 }

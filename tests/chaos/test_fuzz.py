@@ -15,12 +15,12 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from pyengine import statefile
-from pyengine._workflows.configuration.directory import read_file
+from pyengine.client.configuration.syntax.directory import read_file
 from pyengine.codec import Codec, CodecError, DynamicValue
 from pyengine.errors import KilolockError
-from tests.support.constructs import TERRAFORM
-from tests.support.constructs_opentofu import OPENTOFU
-from tests.support.scoped_plans import files_of
+from tests.support.modules.constructs import TERRAFORM
+from tests.support.modules.constructs_opentofu import OPENTOFU
+from tests.support.modules.scoped_plans import files_of
 
 CASES = Path(__file__).parents[1] / "cases"
 DOCUMENTS = [path.read_bytes() for path in sorted(CASES.glob("*/*.json"))]

@@ -5,8 +5,8 @@ import time
 import httpx
 import pytest
 
-from tests.support.daemons import all_sessions_busy, running_postgres
-from tests.support.service import serving
+from tests.support.servers.daemons import all_sessions_busy, running_postgres
+from tests.support.servers.service import serving
 
 MAX_SECONDS = 2
 

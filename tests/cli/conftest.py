@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.client import Kl, Place, Put
-from tests.support.cloud import running_cloud
-from tests.support.clusters import Database
-from tests.support.documents import Json
-from tests.support.service import Server
-from tests.support.services import running_services
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.services import running_services
+from tests.support.processes.client import Kl, Place, Put
+from tests.support.servers.clusters import Database
+from tests.support.servers.service import Server
+from tests.support.states.documents import Json
 
 
 @pytest.fixture(scope="module")
@@ -94,7 +94,7 @@ def services(kl, tmp_path, monkeypatch):  # noqa: ARG001 - it clears the variabl
     with running_services(tmp_path / ".services") as (hcp, gitlab, variables):
         for variable, value in variables.items():
             monkeypatch.setenv(variable, value)
-        monkeypatch.setattr("pyengine._workflows.migration.sources.service.PAUSES", (0,))
+        monkeypatch.setattr("pyengine.client.migration.sources.service.PAUSES", (0,))
         yield hcp, gitlab
 
 

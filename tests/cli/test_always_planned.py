@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
-from pyengine._workflows.configuration.statements import Statements
-from pyengine._workflows.configuration.variables import Variables
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.fingerprints import Fingerprints, Surroundings
+from pyengine.client.configuration.graph.statements import Statements
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.values.variables import Variables
 
 
 @pytest.mark.parametrize(

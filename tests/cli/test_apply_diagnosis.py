@@ -2,10 +2,10 @@
 
 import pytest
 
-from pyengine._workflows.applying.diagnosis import Diagnosis
-from pyengine._workflows.applying.failures import message_for
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.invocation import Failure, find_job_url
+from pyengine.client.applying.diagnosis import Diagnosis
+from pyengine.client.applying.failures import message_for
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.invocation import Failure, find_job_url
 
 GITHUB = {
     "GITHUB_SERVER_URL": "https://git.example.com",

@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.attribute_reads import AttributeReads
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.reverse_graph import Dependents
-from tests.support.scoped_plans import files_of
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.graph.reverse_graph import Dependents
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.values.attribute_reads import AttributeReads
+from tests.support.modules.scoped_plans import files_of
 
 CALL = 'module "m" {\n source = "./m"\n %s\n}\n'
 MODULE = '\n-- m/main.tf --\nvariable "v" {%s}\n'

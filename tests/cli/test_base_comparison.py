@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyengine._workflows.planning.reverts.base.comparison import edits_every_value
-from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine.client.planning.reverts.base.comparison import edits_every_value
+from pyengine.client.terraform.plan import PlannedChange
 
 
 def update(before, after):

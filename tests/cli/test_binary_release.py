@@ -1,6 +1,6 @@
 """`terraform version` runs once for all root modules that select the same release."""
 
-from pyengine._workflows.terraform.binary import TerraformBinary
+from pyengine.client.terraform.binary import TerraformBinary
 
 
 def test_roots_share_a_release_unless_a_version_file_differs(tmp_path):

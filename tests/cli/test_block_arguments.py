@@ -3,9 +3,9 @@
 import json
 from pathlib import Path
 
-from pyengine._workflows.configuration.block_arguments import find_set_arguments
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import Values
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.values.block_arguments import find_set_arguments
+from pyengine.client.configuration.values.evaluation import Values
 
 MODULE = """
 variable "rules" { default = [] }

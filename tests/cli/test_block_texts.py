@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.block_texts import hash_texts
-from pyengine._workflows.configuration.checkout import Checkout
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.graph.block_texts import hash_texts
+from pyengine.client.configuration.syntax.addresses import Node
 
 CONFIGURATION = """
 module "m" {

@@ -5,7 +5,7 @@ import json
 import httpx
 import pytest
 
-from pyengine._workflows.client.webhook import compose_body, literal
+from pyengine.client.connections.webhook import compose_body, literal
 
 WORKFLOW = "https://prod-1.westeurope.logic.azure.com:443/workflows/1/triggers/manual?sig=a"
 

@@ -5,9 +5,9 @@ import uuid
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.gateway import running_gateway
-from tests.support.policies import change, plan
+from tests.support.network.gateway import running_gateway
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.policies import change, plan
 
 
 @pytest.mark.parametrize(

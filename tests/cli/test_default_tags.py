@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.planning.reporting.summary import diffs_of
-from pyengine._workflows.planning.values.default_tags import find_retagged_keys
-from pyengine._workflows.planning.values.diff import ChangeValues
-from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.summary import diffs_of
+from pyengine.client.planning.values.default_tags import find_retagged_keys
+from pyengine.client.planning.values.diff import ChangeValues
+from pyengine.client.terraform.plan import PlannedChange
 from pyengine.refresh.reading import keep_own_tags
 
 ANN, BOB = {"by": "ann"}, {"by": "bob"}

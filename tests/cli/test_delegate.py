@@ -8,10 +8,10 @@ from contextlib import closing
 import psutil
 import pytest
 
-from pyengine._workflows.client.delegate import Delegate
-from pyengine._workflows.roots.discovering.mirrored import NotCoveredError
-from tests.support.leftovers import is_alive
-from tests.support.waiting import wait_for
+from pyengine.client.connections.delegate import Delegate
+from pyengine.client.roots.discovering.mirrored import NotCoveredError
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
 
 
 def test_concurrent_calls_get_their_own_results():

@@ -13,9 +13,9 @@ import pytest
 
 from cli.main import kl as top_command
 from pyengine.settings.trust import approve
-from tests.support.daemons import require
-from tests.support.documents import output, resource, state
-from tests.support.switching import block, write
+from tests.support.modules.switching import block, write
+from tests.support.servers.daemons import require
+from tests.support.states.documents import output, resource, state
 
 # Each command that takes its state from the directory, with the arguments that it needs.
 OF_DIRECTORY = {

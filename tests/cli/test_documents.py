@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.client import Kl, Place, Put
-from tests.support.documents import ENCRYPTED, OTHER_LINEAGE, resource, state
+from tests.support.processes.client import Kl, Place, Put
+from tests.support.states.documents import ENCRYPTED, OTHER_LINEAGE, resource, state
 
 
 @pytest.mark.parametrize("place", ["sql", "http"], indirect=True)  # neither is a variant

@@ -6,11 +6,11 @@ import shlex
 
 import pytest
 
-from tests.support.documents import lock_info, resource, state
-from tests.support.findings import Team, aws
-from tests.support.guarded import Guarded
-from tests.support.old_states import block
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info, resource, state
+from tests.support.states.findings import Team, aws
+from tests.support.states.old_states import block
 
 pytestmark = pytest.mark.variant
 

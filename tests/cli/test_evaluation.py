@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration import terms
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import UNKNOWN, Values
-from pyengine.backend_block import written_backend
-from pyengine.module_directory import configuration_files, uses_tofu
-from pyengine.quoting import quoted
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.syntax import terms
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.values.evaluation import UNKNOWN, Values
+from pyengine.hcl.module_directory import configuration_files, uses_tofu
+from pyengine.hcl.quoting import quoted
+from pyengine.settings.backend_block import written_backend
 
 
 def values_in(top, files, flags=()):

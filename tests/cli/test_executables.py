@@ -12,12 +12,12 @@ import pytest
 
 from cli.main import TASKS
 from server.commands import kld
-from tests.support.documents import resource, state
-from tests.support.forking import KL, Forkable, forked
-from tests.support.leftovers import is_alive
-from tests.support.pages import PAGES, blocks
-from tests.support.terraform import Terraform, environment
-from tests.support.waiting import wait_for
+from tests.support.modules.terraform import Terraform, environment
+from tests.support.processes.forking import KL, Forkable, forked
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
+from tests.support.project.pages import PAGES, blocks
+from tests.support.states.documents import resource, state
 
 # The manual's tests run all other commands. Each has its exit code, and a part of its output.
 NOT_IN_THE_MANUAL = {

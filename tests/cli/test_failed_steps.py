@@ -6,11 +6,11 @@ import pytest
 
 from pyengine.db import retry
 from pyengine.errors import KilolockError
-from tests.support.documents import instance, resource, state
-from tests.support.engine import begin, delta
-from tests.support.refreshing import PLAIN, Refreshing, thing, widget
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import PLAIN, Refreshing, thing, widget
+from tests.support.servers.engine import begin, delta
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 
 @pytest.fixture(scope="module")

@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
-from pyengine._workflows.configuration.input_files import find_inputs, users_of_file
-from pyengine._workflows.configuration.statements import Statements
-from tests.support.branches import shell
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.fingerprints import Fingerprints, Surroundings
+from pyengine.client.configuration.files.input_files import find_inputs, users_of_file
+from pyengine.client.configuration.graph.statements import Statements
+from tests.support.teams.branches import shell
 
 HEAD = """
 variable "env" { default = "prod" }

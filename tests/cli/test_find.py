@@ -2,8 +2,8 @@
 
 import sys
 
-from tests.support.documents import instance, resource, state
-from tests.support.readers import marks
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.readers import marks
 
 
 def test_find(at, put, name):

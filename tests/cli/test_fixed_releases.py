@@ -2,10 +2,10 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
-from pyengine._workflows.configuration.statements import Statements
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.fingerprints import Fingerprints, Surroundings
+from pyengine.client.configuration.graph.statements import Statements
+from pyengine.client.configuration.syntax.addresses import Node
 
 LOCAL = 'chart = "./charts/web"\n'
 PUBLISHED = 'chart = "web"\nrepository = "https://charts.example.com"\n'

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.forking import KL, KLD
-from tests.support.startup import at_startup
-from tests.support.terraform import Terraform
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.forking import KL, KLD
+from tests.support.processes.startup import at_startup
 
 pytestmark = pytest.mark.slow
 

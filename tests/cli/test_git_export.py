@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyengine._workflows.git.export import export
-from tests.support.branches import shell
+from pyengine.client.git.export import export
+from tests.support.teams.branches import shell
 
 
 def test_a_sparse_checkout_exports_only_its_part(tmp_path):

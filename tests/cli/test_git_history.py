@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.input_files import find_inputs
-from pyengine._workflows.git.history import Branch, find_contained, find_unmerged
-from pyengine._workflows.git.work_tree import read_work_tree
-from tests.support.branches import shell
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.input_files import find_inputs
+from pyengine.client.git.history import Branch, find_contained, find_unmerged
+from pyengine.client.git.work_tree import read_work_tree
+from tests.support.teams.branches import shell
 
 
 @pytest.fixture

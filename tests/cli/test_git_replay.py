@@ -2,10 +2,10 @@
 
 import pytest
 
-from pyengine._workflows.git.history import Branch
-from pyengine._workflows.git.replay import Replays
-from pyengine._workflows.git.work_tree import read_work_tree
-from tests.support.branches import shell
+from pyengine.client.git.history import Branch
+from pyengine.client.git.replay import Replays
+from pyengine.client.git.work_tree import read_work_tree
+from tests.support.teams.branches import shell
 
 
 def commit(top, text):

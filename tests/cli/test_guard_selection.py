@@ -4,11 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import parse_target
-from pyengine._workflows.planning.guards import judging
-from pyengine._workflows.planning.guards.judging import Case, Step, judge, select_guards
-from pyengine._workflows.planning.guards.verdict import Entrance, Guard, Objection
-from pyengine._workflows.planning.request import Request
+from pyengine.client.configuration.syntax.addresses import parse_target
+from pyengine.client.planning.guards import judging
+from pyengine.client.planning.guards.judging import Case, Step, judge, select_guards
+from pyengine.client.planning.guards.verdict import Entrance, Guard, Objection
+from pyengine.client.planning.request import Request
 
 PLAN = Request("plan", [])
 APPLY = Request("apply", [], will_apply=True, is_approved=True)

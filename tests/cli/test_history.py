@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from cli.commands.graph import _tree
-from tests.support.client import Kl, Place, Put
-from tests.support.documents import Json, instance, resource, state
+from tests.support.processes.client import Kl, Place, Put
+from tests.support.states.documents import Json, instance, resource, state
 
 CASES = Path(__file__).parents[1] / "cases"
 LARGE = 123456789012345678901234567890

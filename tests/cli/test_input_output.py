@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from cli.output import print_csv
-from pyengine import times
-from pyengine._workflows.refreshing.message import compose
-from pyengine._workflows.refreshing.news import Finding, News
-from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshSummary
-from tests.support.documents import instance, resource, state
+from pyengine.client.refreshing.message import compose
+from pyengine.client.refreshing.news import Finding, News
+from pyengine.client.refreshing.summary import RefreshOutcome, RefreshSummary
+from pyengine.text import times
+from tests.support.states.documents import instance, resource, state
 
 RED = "\x1b[31mred\x1b[0m"
 

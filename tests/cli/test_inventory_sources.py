@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyengine._workflows.configuration.installed import InstalledModule
-from pyengine._workflows.planning.records.inventory import (
+from pyengine.client.configuration.syntax.installed import InstalledModule
+from pyengine.client.planning.records.inventory import (
     ModuleVersion,
     describe_module,
     repository_name,

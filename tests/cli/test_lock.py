@@ -4,8 +4,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.documents import lock_info, resource, state
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import lock_info, resource, state
 
 REASON = "maintenance until noon"
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cli.commands.history import change_cells
-from tests.support.findings import Team, aws
+from tests.support.states.findings import Team, aws
 
 START, END = "# Lorem ipsum. " * 20, " dolor sit ämet" * 20
 

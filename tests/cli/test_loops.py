@@ -2,10 +2,10 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.loops import Loops
-from tests.support.scoped_plans import files_of
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.graph.loops import Loops
+from pyengine.client.configuration.syntax.addresses import Node
+from tests.support.modules.scoped_plans import files_of
 
 REPO, GRANT = Node("", "terraform_data.repo"), Node("", "terraform_data.grant")
 TEXT = """R "grant" {

@@ -17,12 +17,12 @@ import pytest
 
 from cli.main import kl as group
 from cli.options import Command
-from tests.support.client import ROOT, Kl, clean_environment, start
-from tests.support.clusters import Database, short_folder
-from tests.support.documents import instance, resource, state
-from tests.support.service import Server
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.client import ROOT, Kl, clean_environment, start
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Database, short_folder
+from tests.support.servers.service import Server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 
 @pytest.mark.parametrize(

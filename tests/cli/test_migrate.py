@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from pyengine._workflows.client.sql_client import SqlClient
+from pyengine.client.connections.sql_client import SqlClient
 from server.commands import kld
-from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
 
 ONE, TWO = state(1, resource("a")), state(2, resource("b"))
 

@@ -6,7 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, OTHER_LINEAGE, encoded, lock_info, resource, state
+from tests.support.states.documents import (
+    ENCRYPTED,
+    OTHER_LINEAGE,
+    encoded,
+    lock_info,
+    resource,
+    state,
+)
 
 WEB, MAIL = resource("web"), resource("mail")
 FILE = Path("old/app.tfstate")

@@ -5,8 +5,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.modules.terraform import Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not programs(), reason="no terraform")]
 

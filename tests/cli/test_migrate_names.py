@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.documents import encoded, state
-from tests.support.switching import Repository, write
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.modules.switching import Repository, write
+from tests.support.states.documents import encoded, state
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def names(repository, *words):
 def test_the_default_workspace_of_gcs(repository, monkeypatch):
     write({"old/default.tfstate": encoded(state())})
     with monkeypatch.context() as earlier:
-        earlier.setattr("pyengine._workflows.migration.sources.directory._GCS_DEFAULT", "")
+        earlier.setattr("pyengine.client.migration.sources.directory._GCS_DEFAULT", "")
         assert names(repository, "from", ".") == ["old/default"]
     for name in ("net/default.tfstate", "db/default.tfstate", "db/terraform.tfstate"):
         write({name: encoded(state())})
@@ -53,7 +53,7 @@ def test_workspace_prefixes(repository, monkeypatch, cloud):
     bucket, other = Bucket(cloud), Bucket(cloud)
     bucket.put("old/live/terraform.tfstate", state())
     with monkeypatch.context() as earlier:
-        earlier.setattr("pyengine._workflows.migration.sources.bucket_keys._UNNAMED", {"", "old/"})
+        earlier.setattr("pyengine.client.migration.sources.bucket_keys._UNNAMED", {"", "old/"})
         assert names(repository, "from", bucket.url, *prefixes) == ["default@live"]
     for prefix in ("net", "net/cluster"):
         bucket.put(f"{prefix}/live/terraform.tfstate", state())

@@ -7,9 +7,9 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
-from pyengine._workflows.migration.sources.bucket import Bucket as Store
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.documents import OTHER_LINEAGE, lock_info, resource, state
+from pyengine.client.migration.sources.bucket import Bucket as Store
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.states.documents import OTHER_LINEAGE, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 
@@ -57,7 +57,7 @@ def before_read(monkeypatch, number, action):
 
 
 def test_paged_history_with_delete_markers(migrate, bucket, app, service, name, monkeypatch):
-    monkeypatch.setattr("pyengine._workflows.migration.sources.bucket_listing.PAGE_SIZE", 2)
+    monkeypatch.setattr("pyengine.client.migration.sources.bucket_listing.PAGE_SIZE", 2)
     recreated = state(1, lineage=OTHER_LINEAGE)
     bucket.put(KEY, *HISTORY)
     bucket.delete(KEY)

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.documents import ENCRYPTED, encoded, instance, output, resource, state
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.states.documents import ENCRYPTED, encoded, instance, output, resource, state
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("here")]
 

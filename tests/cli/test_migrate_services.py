@@ -5,10 +5,10 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, resource, state, without_schema
-from tests.support.mirroring import Mirror
-from tests.support.services import apply_in, terraform_in
-from tests.support.switching import block, having_read, write
+from tests.support.clouds.services import apply_in, terraform_in
+from tests.support.modules.switching import block, having_read, write
+from tests.support.states.documents import instance, resource, state, without_schema
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

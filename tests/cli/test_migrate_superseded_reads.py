@@ -1,6 +1,6 @@
 """`-changed` stores no data sources, so a state keeps its old ones after a switch."""
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 
 def with_readers(serial, key):

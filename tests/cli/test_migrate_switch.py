@@ -8,10 +8,10 @@ from uuid import uuid4
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.remote_state_urls import find_reads
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.switching import Repository, backend, read, reader, tree, write
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.values.remote_state_urls import find_reads
+from tests.support.modules.switching import Repository, backend, read, reader, tree, write
+from tests.support.states.documents import encoded, instance, resource, state
 
 
 @pytest.fixture

@@ -7,8 +7,17 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.switching import Repository, backend, block, read, reader, tables, tree, write
+from tests.support.modules.switching import (
+    Repository,
+    backend,
+    block,
+    read,
+    reader,
+    tables,
+    tree,
+    write,
+)
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import encoded, state
-from tests.support.switching import Repository, backend, read, reader, tree, write
+from tests.support.modules.switching import Repository, backend, read, reader, tree, write
+from tests.support.states.documents import encoded, state
 
 PARTIAL = 'terraform {\n  backend "s3" {}\n}\n'
 CALL = 'module "m" {\n  source = "../m"\n  key = "net.tfstate"\n}\n'

@@ -7,9 +7,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.switching import tables, write
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.modules.switching import tables, write
+from tests.support.modules.terraform import Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not programs(), reason="no terraform")]
 

@@ -5,7 +5,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.switching import Repository, backend, block, read, tables, tree, write
+from tests.support.modules.switching import Repository, backend, block, read, tables, tree, write
 
 pytestmark = pytest.mark.slow
 

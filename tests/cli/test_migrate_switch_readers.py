@@ -4,8 +4,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import encoded, state
-from tests.support.switching import Repository, backend, having_read, read, reader, write
+from tests.support.modules.switching import Repository, backend, having_read, read, reader, write
+from tests.support.states.documents import encoded, state
 
 VARIABLES = 'variable "bucket" {}\nvariable "env" {}\n'
 

@@ -5,8 +5,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import encoded, output, state
-from tests.support.switching import Repository, backend, block, read, tables, write
+from tests.support.modules.switching import Repository, backend, block, read, tables, write
+from tests.support.states.documents import encoded, output, state
 
 pytestmark = pytest.mark.slow
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.switching import Repository, backend, read, reader, tables, tree, write
+from tests.support.modules.switching import Repository, backend, read, reader, tables, tree, write
+from tests.support.states.documents import state
 
 USE = 'locals { a = "db-${terraform.workspace}" } # terraform.workspace\n'
 

@@ -6,9 +6,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, lock_info, remote_state, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, remote_state, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

@@ -13,13 +13,13 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support import emulators
-from tests.support.daemons import free_ports, require
-from tests.support.documents import encoded, instance, output, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.named_secrets import unique_plain_secret
-from tests.support.switching import block, having_read, read, tables, write
-from tests.support.terraform import environment
+from tests.support.clouds import emulators
+from tests.support.modules.switching import block, having_read, read, tables, write
+from tests.support.modules.terraform import environment
+from tests.support.servers.daemons import free_ports, require
+from tests.support.states.documents import encoded, instance, output, resource, state
+from tests.support.states.mirroring import Mirror
+from tests.support.states.named_secrets import unique_plain_secret
 
 pytestmark = pytest.mark.slow
 

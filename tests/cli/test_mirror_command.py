@@ -9,13 +9,13 @@ import pytest
 from botocore.client import BaseClient
 from botocore.exceptions import ClientError
 
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.chat import running_chat
-from tests.support.daemons import daemon_directory
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.switching import block, write
-from tests.support.writing import put
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.modules.switching import block, write
+from tests.support.network.chat import running_chat
+from tests.support.servers.daemons import daemon_directory
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, lock_info, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 
@@ -343,7 +343,7 @@ def test_a_missing_extra_gets_the_command_of_the_installer(
 ):
     (tmp_path / marker).touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    monkeypatch.setitem(sys.modules, "pyengine._workflows.migration.sources.bucket", None)
+    monkeypatch.setitem(sys.modules, "pyengine.client.migration.sources.bucket", None)
     assert command in mirror.run("s3://b", "-endpoint=invalid", exit_code=2).err
 
 

@@ -4,8 +4,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.mirroring import Mirror
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

@@ -5,11 +5,11 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, output, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.named_secrets import unique_plain_secret
-from tests.support.services import TOKEN, GitLabState, apply_in
-from tests.support.switching import block, having_read, write
+from tests.support.clouds.services import TOKEN, GitLabState, apply_in
+from tests.support.modules.switching import block, having_read, write
+from tests.support.states.documents import instance, output, resource, state
+from tests.support.states.mirroring import Mirror
+from tests.support.states.named_secrets import unique_plain_secret
 
 pytestmark = pytest.mark.slow
 

@@ -10,13 +10,13 @@ from uuid import uuid4
 import pytest
 
 from pyengine import install
-from pyengine.provider._credentials import find_token
-from tests.support.documents import instance, output, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.named_secrets import unique_plain_secret
-from tests.support.service import running_server
-from tests.support.services import TOKEN, apply_in, terraform_in
-from tests.support.switching import having_read, write
+from pyengine.provider.credentials import find_token
+from tests.support.clouds.services import TOKEN, apply_in, terraform_in
+from tests.support.modules.switching import having_read, write
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, output, resource, state
+from tests.support.states.mirroring import Mirror
+from tests.support.states.named_secrets import unique_plain_secret
 
 pytestmark = pytest.mark.slow
 

@@ -4,9 +4,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, output, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.named_secrets import unique_plain_secret
+from tests.support.states.documents import instance, output, resource, state
+from tests.support.states.mirroring import Mirror
+from tests.support.states.named_secrets import unique_plain_secret
 
 pytestmark = pytest.mark.slow
 

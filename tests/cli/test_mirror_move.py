@@ -4,9 +4,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.switching import write
+from tests.support.modules.switching import write
+from tests.support.states.documents import instance, lock_info, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

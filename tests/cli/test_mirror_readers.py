@@ -4,10 +4,10 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, output, resource, state
-from tests.support.mirroring import Mirror
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, output, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

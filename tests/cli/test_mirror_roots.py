@@ -10,13 +10,13 @@ from uuid import uuid4
 import msgpack
 import pytest
 
-from tests.support.daemons import require
-from tests.support.documents import resource, state
-from tests.support.forking import KL
-from tests.support.mirroring import Mirror
-from tests.support.refreshing import SOURCE, Refreshing, widget
-from tests.support.startup import NetworkTrace
-from tests.support.switching import block, write
+from tests.support.clouds.refreshing import SOURCE, Refreshing, widget
+from tests.support.modules.switching import block, write
+from tests.support.processes.forking import KL
+from tests.support.processes.startup import NetworkTrace
+from tests.support.servers.daemons import require
+from tests.support.states.documents import resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

@@ -9,12 +9,12 @@ from uuid import uuid4
 
 import pytest
 
-from pyengine._workflows.migration import source_check
-from tests.support import emulators
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.documents import state
-from tests.support.mirroring import Mirror
-from tests.support.refreshing import Refreshing, thing, widget
+from pyengine.client.migration import source_check
+from tests.support.clouds import emulators
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.clouds.refreshing import Refreshing, thing, widget
+from tests.support.states.documents import state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

@@ -4,9 +4,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.documents import resource, state
-from tests.support.mirroring import Mirror
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.states.documents import resource, state
+from tests.support.states.mirroring import Mirror
 
 
 @pytest.fixture

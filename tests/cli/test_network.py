@@ -14,17 +14,17 @@ import httpx
 import pytest
 
 from cli.terminal import Terminal
-from pyengine._network import proxy_for
-from pyengine._workflows.client import http_client
-from pyengine._workflows.client.known_servers import KnownServers
+from pyengine.client.connections import http_client
+from pyengine.client.connections.known_servers import KnownServers
 from pyengine.errors import KilolockError
+from pyengine.network.http_options import proxy_for
 from pyengine.settings import load
-from tests.support.certificates import self_signed
-from tests.support.documents import encoded, resource, state
-from tests.support.gateway import running_gateway
-from tests.support.proxy import losing_answers
-from tests.support.service import serving
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.network.certificates import self_signed
+from tests.support.network.gateway import running_gateway
+from tests.support.network.proxy import losing_answers
+from tests.support.servers.service import serving
+from tests.support.states.documents import encoded, resource, state
 
 
 @pytest.fixture
@@ -233,7 +233,7 @@ def test_a_proxy_is_used_except_for_loopback(kl, gateway, service, monkeypatch):
     monkeypatch.setenv("HTTP_PROXY", proxy.url.removeprefix("http://"))
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert proxy.requests == []
-    monkeypatch.setattr("pyengine._network.is_loopback", lambda _: False)
+    monkeypatch.setattr("pyengine.network.http_options.is_loopback", lambda _: False)
     assert kl("list", "-state-url", service.url).exit_code == 0
     assert [path for path, _ in proxy.requests] == [f"{service.url}/v1/call/list_states"]
     monkeypatch.setenv("HTTP_PROXY", proxy.url.replace("http://", "ftp://ann:hunter2@"))
@@ -315,7 +315,7 @@ def test_all_proxy_is_the_fallback(name):
 
 _FORKING = """
 import os, sys
-from pyengine._workflows.invocation import Invocation
+from pyengine.client.invocation import Invocation
 from cli.terminal import Terminal
 from pyengine.errors import KilolockError
 from pyengine.settings import load

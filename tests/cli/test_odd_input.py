@@ -9,14 +9,14 @@ from hashlib import blake2b
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.file_hashes import FileHashes
-from pyengine._workflows.configuration.file_reads import File
-from pyengine._workflows.migration.sources.bucket import Bucket as Store
-from tests.support.buckets import Bucket, use_cloud
-from tests.support.client import start
-from tests.support.documents import encoded, instance, lock_info, resource, state
-from tests.support.service import running_server
+from pyengine.client.configuration.files.file_hashes import FileHashes
+from pyengine.client.configuration.files.file_reads import File
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.migration.sources.bucket import Bucket as Store
+from tests.support.clouds.buckets import Bucket, use_cloud
+from tests.support.processes.client import start
+from tests.support.servers.service import running_server
+from tests.support.states.documents import encoded, instance, lock_info, resource, state
 
 pytestmark = pytest.mark.variant
 

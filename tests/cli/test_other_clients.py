@@ -9,15 +9,15 @@ import boto3
 import httpx
 import pytest
 
-from pyengine._network import proxy_variables
-from pyengine._workflows.client import identity, webhook
-from pyengine._workflows.invocation import find_job_url
-from pyengine._workflows.migration.sources.aws_clients import open_client
+from pyengine.client.connections import identity, webhook
+from pyengine.client.invocation import find_job_url
+from pyengine.client.migration.sources.aws_clients import open_client
 from pyengine.errors import KilolockError
+from pyengine.network.http_options import proxy_variables
 from pyengine.settings import load
 from server import oidc
-from tests.support.certificates import issued_by_intermediate, self_signed
-from tests.support.gateway import running_gateway
+from tests.support.network.certificates import issued_by_intermediate, self_signed
+from tests.support.network.gateway import running_gateway
 
 OK = (200, {}, b'{"value": "token"}')
 PADDED = "\ufeff%s \r\n"
@@ -61,7 +61,7 @@ def start(monkeypatch):
 @pytest.fixture
 def no_loopback(monkeypatch):
     """Let the proxy rules treat this machine like any other."""
-    monkeypatch.setattr("pyengine._network.is_loopback", lambda _: False)
+    monkeypatch.setattr("pyengine.network.http_options.is_loopback", lambda _: False)
 
 
 @pytest.mark.usefixtures("no_loopback")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import output, resource, state
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import output, resource, state
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.remote_states import outputs_read, remote_states
-from pyengine._workflows.configuration.reverse_graph import Dependents
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.graph.remote_states import outputs_read, remote_states
+from pyengine.client.configuration.graph.reverse_graph import Dependents
 
 NET = "data.terraform_remote_state.net"
 

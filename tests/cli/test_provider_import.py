@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.guarded import Guarded
-from tests.support.masked_readers import MASK, SECRET, rows
-from tests.support.old_states import block, old_state, shown
-from tests.support.placing import move_environment
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.masked_readers import MASK, SECRET, rows
+from tests.support.states.old_states import block, old_state, shown
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyengine._workflows.pull_requests import PullRequest, find_pull_request
+from pyengine.client.pull_requests import PullRequest, find_pull_request
 
 ATLANTIS = {
     "PULL_NUM": "7",

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.client import Kl
-from tests.support.clusters import Database
-from tests.support.service import Server, running_server
+from tests.support.processes.client import Kl
+from tests.support.servers.clusters import Database
+from tests.support.servers.service import Server, running_server
 
 EXACT = (
     "select 12345678901234567890.10 as n, 'a,b' as t, '' as e, null as x,"

@@ -2,9 +2,18 @@
 
 import pytest
 
-from tests.support.client import Kl
-from tests.support.service import running_server
-from tests.support.verdicts import AMI, MOVED, OUTPUTS, RIGHT, SHOP, WARNED, WRONG, add_states
+from tests.support.processes.client import Kl
+from tests.support.servers.service import running_server
+from tests.support.servers.verdicts import (
+    AMI,
+    MOVED,
+    OUTPUTS,
+    RIGHT,
+    SHOP,
+    WARNED,
+    WRONG,
+    add_states,
+)
 
 
 @pytest.fixture(scope="module")

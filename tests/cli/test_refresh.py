@@ -9,11 +9,11 @@ from urllib.parse import quote
 import pytest
 
 from cli.commands.refresh import refresh
-from tests.support.client import Kl, Place, start
-from tests.support.clusters import Database
-from tests.support.documents import instance, resource
-from tests.support.refreshing import PROVIDER, SOURCE, Refreshing, error, thing, widget
-from tests.support.waiting import wait_for
+from tests.support.clouds.refreshing import PROVIDER, SOURCE, Refreshing, error, thing, widget
+from tests.support.processes.client import Kl, Place, start
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Database
+from tests.support.states.documents import instance, resource
 
 pytestmark = pytest.mark.slow
 

@@ -5,14 +5,14 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.chat import running_chat
-from tests.support.client import Kl
-from tests.support.documents import ENCRYPTED, instance, state
-from tests.support.findings import Team
-from tests.support.mirroring import Mirror
-from tests.support.refreshing import PROVIDER, Refreshing, error, widget
-from tests.support.service import Server, running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import PROVIDER, Refreshing, error, widget
+from tests.support.network.chat import running_chat
+from tests.support.processes.client import Kl
+from tests.support.servers.service import Server, running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, state
+from tests.support.states.findings import Team
+from tests.support.states.mirroring import Mirror
 
 OWN, OTHER = "111111111111", "222222222222"
 GONE = {"new_state_json": None}

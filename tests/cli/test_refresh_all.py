@@ -5,13 +5,13 @@ from pathlib import Path
 
 import pytest
 
-from pyengine._workflows.client import webhook
-from tests.support.chat import running_chat
-from tests.support.client import Kl
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import ENCRYPTED, instance
-from tests.support.refreshing import SCHEMA, Refreshing, error, thing, widget
-from tests.support.writing import put
+from pyengine.client.connections import webhook
+from tests.support.clouds.refreshing import SCHEMA, Refreshing, error, thing, widget
+from tests.support.network.chat import running_chat
+from tests.support.processes.client import Kl
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance
 
 
 @pytest.fixture

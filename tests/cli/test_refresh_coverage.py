@@ -4,11 +4,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from pyengine._workflows.client import webhook
-from tests.support.chat import running_chat
-from tests.support.client import Kl
-from tests.support.refreshing import Refreshing, error, thing, widget
-from tests.support.service import Server, running_server
+from pyengine.client.connections import webhook
+from tests.support.clouds.refreshing import Refreshing, error, thing, widget
+from tests.support.network.chat import running_chat
+from tests.support.processes.client import Kl
+from tests.support.servers.service import Server, running_server
 
 
 @dataclass

@@ -4,10 +4,10 @@ import re
 
 import pytest
 
-from pyengine._workflows.refreshing.message import compose
-from pyengine._workflows.refreshing.news import Finding, News
-from pyengine._workflows.refreshing.summary import RefreshOutcome, RefreshSummary
-from tests.support.findings import ANYWHERE, Team, aws, port
+from pyengine.client.refreshing.message import compose
+from pyengine.client.refreshing.news import Finding, News
+from pyengine.client.refreshing.summary import RefreshOutcome, RefreshSummary
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 
 @pytest.fixture

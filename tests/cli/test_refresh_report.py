@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.refreshing import PROVIDER, SOURCE, Refreshing, error, thing, widget
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import PROVIDER, SOURCE, Refreshing, error, thing, widget
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import encoded, instance, resource, state
 
 COUNTERS = ("resources_checked", "resources_changed", "resources_failed", "resources_superseded")
 

@@ -12,13 +12,13 @@ import pytest
 
 from cli.calls import rows_or_warn
 from cli.terminal import Terminal
-from pyengine._workflows.client.http_client import HttpClient
-from pyengine._workflows.client.known_servers import MINOR_RELEASE, KnownServers
+from pyengine.client.connections.http_client import HttpClient
+from pyengine.client.connections.known_servers import MINOR_RELEASE, KnownServers
 from pyengine.errors import KilolockError
 from pyengine.settings import load
-from tests.support.client import ROOT
-from tests.support.documents import encoded, state
-from tests.support.gateway import running_gateway
+from tests.support.network.gateway import running_gateway
+from tests.support.processes.client import ROOT
+from tests.support.states.documents import encoded, state
 
 JSON = {"Content-Type": "application/json"}
 UNKNOWN_URL = (400, JSON, b'{"error": "invalid_request", "message": "unknown URL"}')

@@ -5,9 +5,9 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.planning.concurrency.retags import is_unbound_retag
-from pyengine._workflows.terraform.plan import PlannedChange
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.planning.concurrency.retags import is_unbound_retag
+from pyengine.client.terraform.plan import PlannedChange
 
 UNKNOWN = msgpack.ExtType(0, b"\0")
 ANN, BOB = {"by": "ann", "team": "red"}, {"by": "bob", "team": "red"}

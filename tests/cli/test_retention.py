@@ -4,10 +4,10 @@ import io
 
 import pytest
 
-from tests.support.client import Kl
-from tests.support.documents import instance, resource, state
-from tests.support.service import Server
-from tests.support.writing import put
+from tests.support.processes.client import Kl
+from tests.support.servers.service import Server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 
 @pytest.fixture

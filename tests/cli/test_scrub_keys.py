@@ -14,8 +14,8 @@ from textwrap import indent
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.terraform import environment
+from tests.support.modules.terraform import environment
+from tests.support.states.documents import instance, resource, state
 
 # As long as an RSA key of 4,096 bits.
 BODY = base64.encodebytes(random.Random(1).randbytes(2350)).decode()

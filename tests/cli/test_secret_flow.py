@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.reverse_graph import Dependents
-from pyengine._workflows.configuration.secret_flow import SecretFlow
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.graph.reverse_graph import Dependents
+from pyengine.client.configuration.graph.secret_flow import SecretFlow
+from pyengine.client.configuration.syntax.addresses import node_of
 
 OUTPUTS = "data.terraform_remote_state.up.outputs"
 MODULE = """

@@ -8,12 +8,12 @@ import json
 import msgspec
 import pytest
 
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.tracing.data_sources import DataSources
-from pyengine._workflows.planning.reverts.shared_values import Hasher, hash_values
-from tests.support.scoped_plans import files_of
-from tests.support.shared_values import differences
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.syntax.addresses import node_of
+from pyengine.client.configuration.values.tracing.data_sources import DataSources
+from pyengine.client.planning.reverts.shared_values import Hasher, hash_values
+from tests.support.modules.scoped_plans import files_of
+from tests.support.states.shared_values import differences
 
 DATA = """
 -- cfg.yml --
@@ -593,7 +593,7 @@ locals {{ file = "cfg.yml" }}{DATA}"""
 
 def test_an_error_of_the_tracer_is_logged_and_differs_from_every_run(hashes, caplog, monkeypatch):
     # With this bug, the error quotes the text of the file.
-    monkeypatch.setattr("pyengine._workflows.configuration.tracing.files.decode", getattr)
+    monkeypatch.setattr("pyengine.client.configuration.values.tracing.files.decode", getattr)
     text = loop(BUCKETS, "local.cfg.acl")
     own = hashes(text, ("acl: public", "acl: treetop"), 'T.x["a"]')
     found = differences(own, hashes(text, (), "T.gone"))
@@ -861,7 +861,9 @@ def test_each_document_of_a_yaml_file_counts_for_its_instance(compare):
     ],
 )
 def test_duplicates_do_not_multiply_a_loop(hashes, monkeypatch, teams, name):
-    monkeypatch.setattr("pyengine._workflows.configuration.tracing.evaluator._MAX_ELEMENTS", 1000)
+    monkeypatch.setattr(
+        "pyengine.client.configuration.values.tracing.evaluator._MAX_ELEMENTS", 1000
+    )
     members = f"[for person in local.people : person.name if contains(person.teams, {name})]"
     people = "".join(f"- {{name: u{number}, teams: [t{number % 3}]}}\n" for number in range(100))
     more = f'locals {{ people = yamldecode(file("people.yml")) }}\n-- people.yml --\n{people}'

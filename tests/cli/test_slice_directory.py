@@ -1,6 +1,6 @@
 """`kl` with the state URL of a slice."""
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 A, B = "terraform_data.a", "terraform_data.b"
 

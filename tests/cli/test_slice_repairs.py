@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import lock_info, output, state
-from tests.support.sliced_state import SLICES, SlicedState, new_resource
+from tests.support.states.documents import lock_info, output, state
+from tests.support.states.sliced_state import SLICES, SlicedState, new_resource
 
 VPN, DB, NEW = (f"terraform_data.{name}" for name in ("vpn", "db", "new"))
 

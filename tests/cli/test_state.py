@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.client import Kl, Place, Put
-from tests.support.documents import (
+from tests.support.processes.client import Kl, Place, Put
+from tests.support.states.documents import (
     ENCRYPTED,
     OTHER_LINEAGE,
     Json,

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
-from tests.support.engine import PREFIX, begin, delta
-from tests.support.gateway import running_gateway
-from tests.support.guarded import Guarded
-from tests.support.mirroring import Mirror
-from tests.support.placing import move_environment
-from tests.support.service import running_server
+from tests.support.network.gateway import running_gateway
+from tests.support.servers.engine import PREFIX, begin, delta
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.states.documents import ENCRYPTED, encoded, instance, lock_info, resource, state
+from tests.support.states.mirroring import Mirror
 
 pytestmark = pytest.mark.slow
 

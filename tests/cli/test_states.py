@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.client import Kl, Place, Put
-from tests.support.documents import lock_info, resource, state
-from tests.support.service import Server
+from tests.support.processes.client import Kl, Place, Put
+from tests.support.servers.service import Server
+from tests.support.states.documents import lock_info, resource, state
 
 LOCK = lock_info("11111111-1111-4111-8111-111111111111", Who="eve@host\x1b[31m")
 

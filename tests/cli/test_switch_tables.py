@@ -4,8 +4,8 @@ import tomllib
 
 import pytest
 
-from pyengine._workflows.migration.switch.files import TextFile
-from pyengine._workflows.migration.switch.tables import Table, write_tables
+from pyengine.client.migration.switch.files import TextFile
+from pyengine.client.migration.switch.tables import Table, write_tables
 from pyengine.settings.project_file import read_declared_roots
 
 START = '[[root]]\ndirectory = "app"\n'

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyengine._workflows.planning.preparing.terragrunt import require_unit_arguments
+from pyengine.client.planning.preparing.terragrunt import require_unit_arguments
 from pyengine.errors import KilolockError
-from tests.support.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
+from tests.support.modules.terragrunt import MODULE, VARIABLE_FILE, needs_terragrunt
 
 pytestmark = [pytest.mark.slow, needs_terragrunt]
 

@@ -4,8 +4,8 @@ import gzip
 
 import pytest
 
-from pyengine import textfile
 from pyengine.errors import KilolockError
+from pyengine.text import textfile
 
 TEXT = 'name = "Zürich 🌍"\r\nsize = 1\n'
 

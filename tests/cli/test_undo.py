@@ -5,7 +5,7 @@ import shlex
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, resource, state
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
 
 A, B, C, D = (f"terraform_data.{name}" for name in "abcd")
 

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import msgpack
 import pytest
 
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.planning.concurrency.unknown_arguments import find_unknown_arguments
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.syntax.addresses import node_of
+from pyengine.client.planning.concurrency.unknown_arguments import find_unknown_arguments
 
 UNKNOWN = msgpack.ExtType(0, b"\0")
 ONLY_UID = {"name": "known", "uid": UNKNOWN}

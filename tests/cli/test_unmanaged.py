@@ -4,9 +4,7 @@ import json
 
 import pytest
 
-from tests.support.chat import running_chat
-from tests.support.findings import AWS, Team
-from tests.support.listing import (
+from tests.support.clouds.listing import (
     ACCOUNT,
     LOGS,
     REGION,
@@ -16,6 +14,8 @@ from tests.support.listing import (
     remove_everything,
     run_listing,
 )
+from tests.support.network.chat import running_chat
+from tests.support.states.findings import AWS, Team
 
 TYPES = (
     f"kl: only 29 types of AWS can be listed, and only in {REGION};"

@@ -5,8 +5,8 @@ import uuid
 
 import pytest
 
-from tests.support.documents import instance, remote_state, resource, state
-from tests.support.gateway import running_gateway
+from tests.support.network.gateway import running_gateway
+from tests.support.states.documents import instance, remote_state, resource, state
 
 
 @pytest.fixture

@@ -5,10 +5,10 @@ import re
 
 from markdown_it import MarkdownIt
 
-from pyengine._workflows.notices import as_warning
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.planning.reporting.summary import as_markdown, section_of
-from pyengine._workflows.planning.values.diff import ChangeValues, diff_lines
+from pyengine.client.notices import as_warning
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.summary import as_markdown, section_of
+from pyengine.client.planning.values.diff import ChangeValues, diff_lines
 
 
 def diff(old, new):

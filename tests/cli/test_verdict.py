@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from cli.commands.apply import apply
-from pyengine._workflows.applying.apply import apply_plan
-from pyengine._workflows.checking.run import GivenPlans
-from pyengine._workflows.conflicts.links import Link, Relation
-from pyengine._workflows.planning.guards import judging
-from pyengine._workflows.planning.guards.verdict import (
+from pyengine.client.applying.apply import apply_plan
+from pyengine.client.checking.run import GivenPlans
+from pyengine.client.conflicts.links import Link, Relation
+from pyengine.client.planning.guards import judging
+from pyengine.client.planning.guards.verdict import (
     RULES,
     Effect,
     Entrance,
@@ -19,7 +19,7 @@ from pyengine._workflows.planning.guards.verdict import (
     Verdict,
     weigh,
 )
-from pyengine._workflows.policies.report import Report
+from pyengine.client.policies.report import Report
 
 MANUAL = Path(__file__).parents[2] / "docs/plan-and-apply/guards.md"
 PASSING = dict.fromkeys(Guard, lambda: None)

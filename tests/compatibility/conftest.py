@@ -4,8 +4,8 @@ from functools import cache
 
 import pytest
 
-from tests.support import releases
-from tests.support.client import Kl
+from tests.support.processes.client import Kl
+from tests.support.project import releases
 
 
 @pytest.fixture(scope="session")

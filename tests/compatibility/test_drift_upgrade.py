@@ -6,9 +6,9 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.findings import ANYWHERE, Team, aws, port
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import Server, running_server
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 pytestmark = pytest.mark.slow
 

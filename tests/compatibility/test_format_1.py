@@ -10,11 +10,11 @@ from pyengine import db, install, statefile
 from pyengine.embedded import embedded
 from pyengine.errors import KilolockError
 from server.commands import kld
-from tests.support import releases
-from tests.support.clusters import short_folder
-from tests.support.documents import instance, resource, state
-from tests.support.releases import FORMAT_1, FORMAT_2, record, rows
-from tests.support.service import running_server
+from tests.support.project import releases
+from tests.support.project.releases import FORMAT_1, FORMAT_2, record, rows
+from tests.support.servers.clusters import short_folder
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

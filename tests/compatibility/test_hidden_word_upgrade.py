@@ -5,10 +5,10 @@ import asyncio
 import httpx
 
 from pyengine import install
-from tests.support.documents import output, state
-from tests.support.old_states import block
-from tests.support.readers import query_results
-from tests.support.releases import Checkout
+from tests.support.project.releases import Checkout
+from tests.support.states.documents import output, state
+from tests.support.states.old_states import block
+from tests.support.states.readers import query_results
 
 RELEASE = "9cb378a"
 # A Route 53 zone has this form too, so the index of identifiers has both words.

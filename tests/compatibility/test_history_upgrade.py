@@ -6,11 +6,11 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.histories import day, queue
-from tests.support.measuring import fill_cache
-from tests.support.refreshed_histories import RefreshedHistory, mirror_and_switch
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.estates.measuring import fill_cache
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import Server, running_server
+from tests.support.states.histories import day, queue
+from tests.support.states.refreshed_histories import RefreshedHistory, mirror_and_switch
 
 pytestmark = pytest.mark.slow
 

@@ -5,10 +5,10 @@ import asyncio
 import httpx
 
 from pyengine import install
-from tests.support.documents import state
-from tests.support.old_states import block
-from tests.support.references import fill, rows
-from tests.support.releases import Checkout
+from tests.support.project.releases import Checkout
+from tests.support.states.documents import state
+from tests.support.states.old_states import block
+from tests.support.states.references import fill, rows
 
 RELEASE = "9cb378a"
 DUPLICATES = "select state_name, identifier from kl.duplicate_resources order by 1"

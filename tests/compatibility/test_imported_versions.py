@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from pyengine import install
-from tests.support.releases import rows
+from tests.support.project.releases import rows
 
 BEFORE_THE_INVENTORY = "68f1387"
 _EVENT = """

@@ -7,11 +7,11 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import state
-from tests.support.findings import AWS, aws
-from tests.support.readers import query_results
-from tests.support.releases import Checkout
-from tests.support.service import running_server
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import running_server
+from tests.support.states.documents import state
+from tests.support.states.findings import AWS, aws
+from tests.support.states.readers import query_results
 
 pytestmark = pytest.mark.slow
 

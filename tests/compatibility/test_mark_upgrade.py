@@ -7,9 +7,9 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.readers import marks
-from tests.support.releases import Checkout
+from tests.support.project.releases import Checkout
+from tests.support.states.documents import instance, output, remote_state, resource, state
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

@@ -6,10 +6,10 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import instance, resource, state
-from tests.support.named_secrets import PLANTED, SHOWN, decoded, document
-from tests.support.readers import marks, query_results
-from tests.support.releases import Checkout
+from tests.support.project.releases import Checkout
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.named_secrets import PLANTED, SHOWN, decoded, document
+from tests.support.states.readers import marks, query_results
 
 pytestmark = pytest.mark.slow
 

@@ -10,11 +10,11 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import output, remote_state
-from tests.support.old_states import block, old_state
-from tests.support.releases import Checkout
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import running_server
+from tests.support.states.documents import output, remote_state
+from tests.support.states.old_states import block, old_state
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

@@ -9,14 +9,14 @@ from importlib.metadata import version
 import pytest
 
 from pyengine import install
-from tests.support.equality import canonical
-from tests.support.gateway import running_gateway
-from tests.support.monorepo import Monorepo
-from tests.support.releases import FORMAT_1, FORMAT_2, LATEST, Checkout, record
-from tests.support.scoped_plans import kl as kl_in
-from tests.support.service import running_server, serving
-from tests.support.terraform import Folders, Terraform, programs
-from tests.support.waiting import wait_for
+from tests.support.modules.scoped_plans import kl as kl_in
+from tests.support.modules.terraform import Folders, Terraform, programs
+from tests.support.network.gateway import running_gateway
+from tests.support.processes.waiting import wait_for
+from tests.support.project.releases import FORMAT_1, FORMAT_2, LATEST, Checkout, record
+from tests.support.servers.service import running_server, serving
+from tests.support.states.equality import canonical
+from tests.support.teams.monorepo import Monorepo
 
 pytestmark = pytest.mark.slow
 

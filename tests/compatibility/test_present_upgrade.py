@@ -6,10 +6,10 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.findings import Team, aws
-from tests.support.refreshed_histories import RefreshedHistory, mirror_and_switch
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import Server, running_server
+from tests.support.states.findings import Team, aws
+from tests.support.states.refreshed_histories import RefreshedHistory, mirror_and_switch
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.releases import FORMAT_2, Checkout, rows
-from tests.support.service import running_server
+from tests.support.project.releases import FORMAT_2, Checkout, rows
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, output, remote_state, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -7,10 +7,10 @@ import uuid
 import pytest
 
 from pyengine import install
-from tests.support.applied_state import COMMIT, A
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.releases import rows
-from tests.support.service import running_server
+from tests.support.project.releases import rows
+from tests.support.servers.service import running_server
+from tests.support.states.applied_state import COMMIT, A
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

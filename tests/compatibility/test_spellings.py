@@ -8,8 +8,8 @@ import pytest
 
 from cli.main import kl as root
 from cli.spellings import translate
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.releases import rows
+from tests.support.project.releases import rows
+from tests.support.states.documents import encoded, instance, resource, state
 
 A, B = "terraform_data.a", "terraform_data.b"
 

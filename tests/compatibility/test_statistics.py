@@ -6,9 +6,9 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.documents import instance, resource, state
-from tests.support.releases import Checkout
-from tests.support.writing import put
+from tests.support.project.releases import Checkout
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -1,6 +1,6 @@
 """What the manual shows, later releases offer. test_releases.py checks JSON fields."""
 
-from tests.support import releases, surface
+from tests.support.project import releases, surface
 
 
 def test_no_public_name_is_removed_or_changes_its_type(newest_cluster):

@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from pyengine import install
-from tests.support.releases import rows
+from tests.support.project.releases import rows
 
 pytestmark = pytest.mark.slow
 

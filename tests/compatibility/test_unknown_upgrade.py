@@ -6,10 +6,10 @@ import httpx
 import pytest
 
 from pyengine import install
-from tests.support.findings import aws
-from tests.support.histories import History, day, queue
-from tests.support.releases import Checkout
-from tests.support.service import Server, running_server
+from tests.support.project.releases import Checkout
+from tests.support.servers.service import Server, running_server
+from tests.support.states.findings import aws
+from tests.support.states.histories import History, day, queue
 
 pytestmark = pytest.mark.slow
 

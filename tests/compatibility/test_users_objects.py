@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from pyengine import install
 from pyengine.errors import KilolockError
 from pyengine.install import tree
-from tests.support.releases import FORMAT_1, FORMAT_2, as_params, rows
+from tests.support.project.releases import FORMAT_1, FORMAT_2, as_params, rows
 
 pytestmark = pytest.mark.slow
 

@@ -12,11 +12,11 @@ from typing import Final
 import httpx
 
 from cli.output import print_table
-from pyengine._go_programs import with_defaults
-from tests.support.costs import Spent, in_turns, spend
-from tests.support.links import Link, running_link
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform
+from pyengine.provider.go_programs import with_defaults
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform
+from tests.support.network.links import Link, running_link
+from tests.support.processes.costs import Spent, in_turns, spend
 
 LATENCY: Final = 0.1
 _PROVIDERS: Final = ("aws", "helm", "kubernetes", "random", "restapi", "vault")

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusters import Database, running_cluster
-from tests.support.measuring import fill_database, settle
-from tests.support.service import Server, running_server
+from tests.support.estates.measuring import fill_database, settle
+from tests.support.servers.clusters import Database, running_cluster
+from tests.support.servers.service import Server, running_server
 
 
 @pytest.fixture(autouse=True)

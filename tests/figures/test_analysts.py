@@ -12,12 +12,17 @@ import pytest
 from cli.output import print_table
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
 from tests.figures.table import Table
-from tests.support import aws_estate
-from tests.support.aws_estate import ALL_STATES_QUERIES, FIRST, ONE_STATE_QUERIES, with_facts
-from tests.support.clusters import running_cluster
-from tests.support.measuring import cpu_clock, cpu_milliseconds, process_of, settle, sizes
-from tests.support.service import running_server
-from tests.support.typed_views import renew
+from tests.support.estates import aws_estate
+from tests.support.estates.aws_estate import (
+    ALL_STATES_QUERIES,
+    FIRST,
+    ONE_STATE_QUERIES,
+    with_facts,
+)
+from tests.support.estates.measuring import cpu_clock, cpu_milliseconds, process_of, settle, sizes
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import running_server
+from tests.support.servers.typed_views import renew
 
 pytestmark = pytest.mark.bench
 

@@ -9,15 +9,15 @@ import pytest
 from pyengine.provider.discovery import SearchPath
 from tests.figures.table import SizeTable
 from tests.provider_stub.install import install_program
-from tests.support.cloud import find_mirror, running_cloud
-from tests.support.company import cloud_variables
-from tests.support.costs import cost, cpu_seconds, postmaster
-from tests.support.documents import instance, resource, state
-from tests.support.findings import ANYWHERE, AWS
-from tests.support.live_cloud import PROVIDER
-from tests.support.measuring import process_of, settle, sizes
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.cloud import find_mirror, running_cloud
+from tests.support.clouds.live_cloud import PROVIDER
+from tests.support.estates.measuring import process_of, settle, sizes
+from tests.support.modules.company import cloud_variables
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import cost, cpu_seconds, postmaster
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.findings import ANYWHERE, AWS
 
 pytestmark = pytest.mark.bench
 

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 
 from tests.figures.comparison import RootComparison, link_to
-from tests.support import scenes
-from tests.support.cloud import running_cloud
-from tests.support.measuring import settle, sizes
-from tests.support.real_services import running_kubernetes, running_vault
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.real_services import running_kubernetes, running_vault
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.estates.measuring import settle, sizes
+from tests.support.modules import scenes
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform, programs
 
 pytestmark = [pytest.mark.bench, pytest.mark.usefixtures("go_defaults")]
 

@@ -5,12 +5,12 @@ from dataclasses import replace
 import pytest
 
 from tests.figures.table import Table
-from tests.support.branches import APPLY, SKIP, shell
-from tests.support.costs import cost
-from tests.support.loops import create_monolith, resize
-from tests.support.measuring import settle
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform, programs
+from tests.support.estates.measuring import settle
+from tests.support.modules.loops import create_monolith, resize
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import cost
+from tests.support.teams.branches import APPLY, SKIP, shell
 
 pytestmark = pytest.mark.bench
 

@@ -12,13 +12,13 @@ from dataclasses import replace
 import pytest
 
 from cli.output import print_table
-from tests.support import scenes
-from tests.support.cloud import running_cloud
-from tests.support.costs import peak_memory
-from tests.support.measuring import sizes
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scoped_plans import kl
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.estates.measuring import sizes
+from tests.support.modules import scenes
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import peak_memory
 
 pytestmark = [pytest.mark.bench, pytest.mark.usefixtures("go_defaults")]
 
@@ -29,8 +29,8 @@ JOBS = {
     "apply -auto-approve": ("apply -changed -auto-approve",),
 }
 LIMITED_KL = """
-from pyengine import _go_programs
-_go_programs._memory_limits = lambda: [{limit}]
+from pyengine.provider import go_programs
+go_programs._memory_limits = lambda: [{limit}]
 from cli.main import main
 main()
 """

@@ -16,19 +16,19 @@ import pytest
 from pyengine.provider.lockfile import LOCK_FILE
 from tests.figures.comparison import LATENCY, Comparison, link_to, tuning
 from tests.figures.table import Table
-from tests.support.cloud import running_cloud
-from tests.support.clusters import Cluster
-from tests.support.company import PROVIDER, cloud_variables
-from tests.support.costs import Spent
-from tests.support.guarded import Guarded
-from tests.support.live_cloud import LiveCloud
-from tests.support.measuring import sizes
-from tests.support.merges import WORKFLOW, Pipeline
-from tests.support.rest_cloud import running_rest_cloud
-from tests.support.scenes import AWS_PARAMETER, AWS_SERVICE, AWS_VPC
-from tests.support.scoped_plans import install_providers, mirror_of
-from tests.support.service import running_server
-from tests.support.switching import block
+from tests.support.clouds.cloud import running_cloud
+from tests.support.clouds.live_cloud import LiveCloud
+from tests.support.clouds.rest_cloud import running_rest_cloud
+from tests.support.estates.measuring import sizes
+from tests.support.modules.company import PROVIDER, cloud_variables
+from tests.support.modules.scenes import AWS_PARAMETER, AWS_SERVICE, AWS_VPC
+from tests.support.modules.scoped_plans import install_providers, mirror_of
+from tests.support.modules.switching import block
+from tests.support.processes.costs import Spent
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.teams.merges import WORKFLOW, Pipeline
 
 pytestmark = [pytest.mark.bench, pytest.mark.usefixtures("go_defaults")]
 

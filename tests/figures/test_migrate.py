@@ -7,13 +7,13 @@ import psutil
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support.buckets import use_cloud
-from tests.support.client import start
-from tests.support.costs import cpu_seconds, postmaster
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.measuring import process_of, settle, sizes
-from tests.support.service import serving
-from tests.support.static_bucket import static_bucket
+from tests.support.clouds.buckets import use_cloud
+from tests.support.clouds.static_bucket import static_bucket
+from tests.support.estates.measuring import process_of, settle, sizes
+from tests.support.processes.client import start
+from tests.support.processes.costs import cpu_seconds, postmaster
+from tests.support.servers.service import serving
+from tests.support.states.documents import encoded, instance, resource, state
 
 pytestmark = pytest.mark.bench
 

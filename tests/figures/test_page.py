@@ -5,11 +5,11 @@ import statistics
 import pytest
 
 from tests.figures.table import Table
-from tests.support import large
-from tests.support.clusters import running_cluster
-from tests.support.documents import encoded
-from tests.support.measuring import settle, sizes
-from tests.support.service import running_server
+from tests.support.estates import large
+from tests.support.estates.measuring import settle, sizes
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import running_server
+from tests.support.states.documents import encoded
 
 pytestmark = pytest.mark.bench
 

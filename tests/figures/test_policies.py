@@ -9,13 +9,13 @@ from statistics import median
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support import many_states
-from tests.support.clusters import running_cluster
-from tests.support.forking import KL
-from tests.support.measuring import Clock, settle, sizes
-from tests.support.policy_estate import POLICIES, document, plan
-from tests.support.service import running_server
-from tests.support.terraform import Terraform
+from tests.support.estates import many_states
+from tests.support.estates.measuring import Clock, settle, sizes
+from tests.support.estates.policy_estate import POLICIES, document, plan
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.forking import KL
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import running_server
 
 pytestmark = pytest.mark.bench
 

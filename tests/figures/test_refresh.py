@@ -11,18 +11,18 @@ import boto3
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support.cloud import (
+from tests.support.clouds.cloud import (
     PROVIDER,
     find_mirror,
     provider_arguments,
     provider_block,
     running_cloud,
 )
-from tests.support.documents import Json, instance, resource, state
-from tests.support.measuring import sizes
-from tests.support.refreshing import Refreshing
-from tests.support.service import Backend, Server
-from tests.support.terraform import Terraform, environment, programs
+from tests.support.clouds.refreshing import Refreshing
+from tests.support.estates.measuring import sizes
+from tests.support.modules.terraform import Terraform, environment, programs
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import Json, instance, resource, state
 
 pytestmark = pytest.mark.bench
 

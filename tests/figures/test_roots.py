@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support import copied_roots
-from tests.support.costs import cost
-from tests.support.measuring import sizes
-from tests.support.monorepo import Monorepo
-from tests.support.terraform import Terraform, programs
+from tests.support.estates import copied_roots
+from tests.support.estates.measuring import sizes
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import cost
+from tests.support.teams.monorepo import Monorepo
 
 pytestmark = pytest.mark.bench
 

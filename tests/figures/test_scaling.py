@@ -11,11 +11,18 @@ from click.testing import CliRunner
 
 from cli.output import print_table
 from server.commands import kld
-from tests.support.clusters import Cluster, Connection, running_cluster
-from tests.support.costs import cpu_seconds, postmaster
-from tests.support.measuring import IS_LARGE, Writer, large_body, process_of, request, settle
-from tests.support.replicas import following
-from tests.support.service import Server, running_server
+from tests.support.estates.measuring import (
+    IS_LARGE,
+    Writer,
+    large_body,
+    process_of,
+    request,
+    settle,
+)
+from tests.support.processes.costs import cpu_seconds, postmaster
+from tests.support.servers.clusters import Cluster, Connection, running_cluster
+from tests.support.servers.replicas import following
+from tests.support.servers.service import Server, running_server
 
 pytestmark = pytest.mark.bench
 

@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support import big_state
-from tests.support.costs import Cost, cost
-from tests.support.measuring import settle, sizes
-from tests.support.scoped_plans import kl
-from tests.support.service import Backend, Server
-from tests.support.terraform import Terraform, programs
+from tests.support.estates.measuring import settle, sizes
+from tests.support.modules import big_state
+from tests.support.modules.scoped_plans import kl
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import Cost, cost
+from tests.support.servers.service import Backend, Server
 
 pytestmark = pytest.mark.bench
 

@@ -7,12 +7,12 @@ from dataclasses import replace
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support.cloud import running_cloud
-from tests.support.company import PROVIDER, cloud_variables
-from tests.support.costs import cost, in_turns
-from tests.support.measuring import sizes
-from tests.support.scoped_plans import install_providers, kl
-from tests.support.terraform import Terraform, programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.estates.measuring import sizes
+from tests.support.modules.company import PROVIDER, cloud_variables
+from tests.support.modules.scoped_plans import install_providers, kl
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import cost, in_turns
 
 pytestmark = pytest.mark.bench
 

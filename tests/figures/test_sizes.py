@@ -12,8 +12,8 @@ import psycopg
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support import large
-from tests.support.measuring import (
+from tests.support.estates import large
+from tests.support.estates.measuring import (
     IS_LARGE,
     Clock,
     Writer,
@@ -29,7 +29,7 @@ from tests.support.measuring import (
     sizes,
     write_file,
 )
-from tests.support.service import Server
+from tests.support.servers.service import Server
 
 pytestmark = pytest.mark.bench
 

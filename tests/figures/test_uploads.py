@@ -11,11 +11,11 @@ from collections import defaultdict
 import pytest
 
 from tests.figures.table import Table
-from tests.support import real_aws
-from tests.support.clusters import running_cluster
-from tests.support.documents import lock_info
-from tests.support.measuring import cpu_clock, process_of, sizes
-from tests.support.service import running_server
+from tests.support.estates import real_aws
+from tests.support.estates.measuring import cpu_clock, process_of, sizes
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.bench
 

@@ -7,10 +7,10 @@ from statistics import median
 import pytest
 
 from tests.figures.table import SizeTable
-from tests.support.costs import cpu_seconds, postmaster
-from tests.support.measuring import IS_LARGE, process_of, settle
-from tests.support.monorepo import Monorepo
-from tests.support.terraform import Terraform, programs
+from tests.support.estates.measuring import IS_LARGE, process_of, settle
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.costs import cpu_seconds, postmaster
+from tests.support.teams.monorepo import Monorepo
 
 pytestmark = [pytest.mark.bench, pytest.mark.real_executables]
 

@@ -8,13 +8,13 @@ import msgspec
 import pglast
 import pytest
 
-from pyengine._statements.reads import find_reads
-from pyengine.install import _catalog
+from pyengine.install import provider_catalog
+from pyengine.queries.user_sql.reads import find_reads
 from tests.figures.table import Table
-from tests.support.documents import instance
-from tests.support.measuring import cpu_milliseconds, settle, sizes
-from tests.support.old_states import block, filled, old_state
-from tests.support.writing import put
+from tests.support.estates.measuring import cpu_milliseconds, settle, sizes
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance
+from tests.support.states.old_states import block, filled, old_state
 
 pytestmark = pytest.mark.bench
 
@@ -89,7 +89,7 @@ def measure(database, query):
 @pytest.mark.parametrize("release", ["1.15", "1.5"])
 @pytest.mark.parametrize("size", sizes(20_000, larger=[200_000]))
 def test_warnings(newest_cluster, size, release):
-    catalog = json.loads(gzip.decompress(_catalog.path().read_bytes()))
+    catalog = json.loads(gzip.decompress(provider_catalog.path().read_bytes()))
     shapes = {each["type"]: each["shapes"][0] for each in catalog if each["mode"] == "managed"}
     is_old = release == "1.5"
     table = Table()

@@ -9,8 +9,15 @@ from itertools import chain
 import pytest
 
 from cli.output import print_table
-from tests.support.measuring import IS_LARGE, Writer, large_body, milliseconds, request, settle
-from tests.support.service import Server
+from tests.support.estates.measuring import (
+    IS_LARGE,
+    Writer,
+    large_body,
+    milliseconds,
+    request,
+    settle,
+)
+from tests.support.servers.service import Server
 
 pytestmark = pytest.mark.bench
 

@@ -12,18 +12,18 @@ import pytest
 
 from pyengine import install
 from tests.figures.table import Table
-from tests.support import aged_estate
-from tests.support.aged_estate import NETWORK, Estate, Team
-from tests.support.clusters import running_cluster
-from tests.support.costs import cpu_seconds, postmaster
-from tests.support.documents import lock_info
-from tests.support.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
-from tests.support.forking import KL
-from tests.support.measuring import milliseconds, process_of, settle, sizes
-from tests.support.releases import LATEST, Checkout
-from tests.support.service import Server, running_server
-from tests.support.terraform import Terraform
-from tests.support.waiting import wait_for
+from tests.support.estates import aged_estate
+from tests.support.estates.aged_estate import NETWORK, Estate, Team
+from tests.support.estates.everyday_work import ACTIVITY, ALL_STATES, HISTORY, ONE_STATE
+from tests.support.estates.measuring import milliseconds, process_of, settle, sizes
+from tests.support.modules.terraform import Terraform
+from tests.support.processes.costs import cpu_seconds, postmaster
+from tests.support.processes.forking import KL
+from tests.support.processes.waiting import wait_for
+from tests.support.project.releases import LATEST, Checkout
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.bench
 

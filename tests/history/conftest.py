@@ -1,6 +1,6 @@
 import pytest
 
-from tests.support.histories import History
+from tests.support.states.histories import History
 
 
 @pytest.fixture

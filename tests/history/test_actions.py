@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import instance, resource
-from tests.support.histories import AWS, History, day, queue, queues
-from tests.support.readers import marks
+from tests.support.states.documents import instance, resource
+from tests.support.states.histories import AWS, History, day, queue, queues
+from tests.support.states.readers import marks
 
 MASK = "(sensitive value)"
 _OLD, _NEW = instance({"id": "1"}), instance({"id": "2"})

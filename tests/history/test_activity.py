@@ -5,11 +5,11 @@ import uuid
 
 import pytest
 
-from tests.support.activity import apply, refresh, save, set_time
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
-from tests.support.guarded import Guarded
-from tests.support.placing import move_environment, run_kld
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.service import running_server
+from tests.support.states.activity import apply, refresh, save, set_time
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
 COUNTS = ("added", "changed", "removed", "changed_outputs")
 SHARED = ("version_no", "created_at", "source", "person", "token_name", "run_id", *COUNTS)

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, state
-from tests.support.placing import move_environment
-from tests.support.references import fill, make, rows
-from tests.support.refreshing import SOURCE, thing, widget
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import SOURCE, thing, widget
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, state
+from tests.support.states.references import fill, make, rows
 
 pytestmark = pytest.mark.slow
 

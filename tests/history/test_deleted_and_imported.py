@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import instance
-from tests.support.histories import History, day, queue, queues
-from tests.support.readers import marks
+from tests.support.states.documents import instance
+from tests.support.states.histories import History, day, queue, queues
+from tests.support.states.readers import marks
 
 _DURING = "tstzrange(created_at, deleted_at) @> %(time)s"
 _BUCKET = [

@@ -4,9 +4,9 @@ from datetime import timedelta
 
 import pytest
 
-from tests.support.histories import queue
-from tests.support.refreshed_histories import RefreshedHistory, mirror_and_switch
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.histories import queue
+from tests.support.states.refreshed_histories import RefreshedHistory, mirror_and_switch
 
 _STATE_ID = "kl.state_id(%(name)s)"
 _VERSIONS = f"""

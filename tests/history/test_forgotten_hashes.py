@@ -4,7 +4,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 HASH = "5e884898da28047151d0e56f"
 

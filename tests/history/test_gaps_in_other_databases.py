@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.placing import move_environment, run_kld
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
 
 ENCRYPTED = {"serial": 2, "meta": {}, "encrypted_data": "AAAA", "encryption_version": "v0"}
 

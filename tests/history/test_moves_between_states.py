@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.guarded import Guarded
-from tests.support.histories import AuthoredHistory, queue
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.histories import AuthoredHistory, queue
 
 variant = pytest.mark.variant
 A, B = "aws_sqs_queue.a", "aws_sqs_queue.b"

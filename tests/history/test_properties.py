@@ -1,8 +1,8 @@
 """In the column properties, an unset argument is null."""
 
-from tests.support.documents import instance
-from tests.support.histories import queues
-from tests.support.readers import marks
+from tests.support.states.documents import instance
+from tests.support.states.histories import queues
+from tests.support.states.readers import marks
 
 # The strings and keys that look like an empty string in the text of a JSON value.
 _TRICKY = {"": "x", ' ""': '[""', "json": '{"a": "", "b": [""]}', "quote": ' "', "slash": " \\"}

@@ -7,10 +7,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.support.documents import ENCRYPTED
-from tests.support.histories import History, queue
-from tests.support.placing import move_environment, run_kld
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.service import running_server
+from tests.support.states.documents import ENCRYPTED
+from tests.support.states.histories import History, queue
 
 pytestmark = pytest.mark.variant
 

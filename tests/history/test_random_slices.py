@@ -10,7 +10,7 @@ from random import Random
 
 import pytest
 
-from tests.support.sliced_state import SLICES, SlicedState, new_resource, places
+from tests.support.states.sliced_state import SLICES, SlicedState, new_resource, places
 
 FIRST_SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 MODULES = ("", "", "", "module.net", "module.app", "module.rest", "module.free")

@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

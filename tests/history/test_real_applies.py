@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.cloud import running_cloud
-from tests.support.company import cloud_variables
-from tests.support.scoped_plans import skip_checksums
-from tests.support.terraform import OLD_BINARIES, Terraform, programs
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.company import cloud_variables
+from tests.support.modules.scoped_plans import skip_checksums
+from tests.support.modules.terraform import OLD_BINARIES, Terraform, programs
 
 pytestmark = [pytest.mark.slow, pytest.mark.costly]
 

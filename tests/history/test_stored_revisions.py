@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, state
-from tests.support.histories import AWS, day, queue, queues
-from tests.support.placing import move_environment
-from tests.support.readers import marks
-from tests.support.refreshed_histories import RefreshedHistory
-from tests.support.writing import put
+from tests.support.servers.placing import move_environment
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, state
+from tests.support.states.histories import AWS, day, queue, queues
+from tests.support.states.readers import marks
+from tests.support.states.refreshed_histories import RefreshedHistory
 
 MASK = "(sensitive value)"
 _STATE_IDS = "array(select id from kl_internal.states where name = %(name)s)"

@@ -5,8 +5,8 @@ from datetime import timedelta
 import psycopg
 import pytest
 
-from tests.support.histories import History, day, queue
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.histories import History, day, queue
 
 
 @pytest.fixture(scope="module")

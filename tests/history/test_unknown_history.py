@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, LINEAGE, lock_info, state
-from tests.support.findings import aws
-from tests.support.histories import day, queue
+from tests.support.states.documents import ENCRYPTED, LINEAGE, lock_info, state
+from tests.support.states.findings import aws
+from tests.support.states.histories import day, queue
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.findings import aws, port
-from tests.support.histories import day, queue
+from tests.support.states.findings import aws, port
+from tests.support.states.histories import day, queue
 
 pytestmark = pytest.mark.slow
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, output, state
-from tests.support.findings import Team, aws, port
-from tests.support.histories import AuthoredHistory, day, queue, queues
-from tests.support.readers import marks
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, output, state
+from tests.support.states.findings import Team, aws, port
+from tests.support.states.histories import AuthoredHistory, day, queue, queues
+from tests.support.states.readers import marks
 
 variant = pytest.mark.variant
 A, B, C = (f"aws_sqs_queue.{name}" for name in "abc")

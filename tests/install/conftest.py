@@ -4,7 +4,7 @@ from functools import cache
 import psycopg
 import pytest
 
-from tests.support.clusters import VERSIONS, Cluster
+from tests.support.servers.clusters import VERSIONS, Cluster
 
 
 @pytest.fixture(params=VERSIONS, ids="pg{}".format)

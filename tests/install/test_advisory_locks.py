@@ -6,8 +6,8 @@ import pytest
 
 from pyengine import db, install
 from pyengine.errors import KilolockError
-from pyengine.query import QueryDoor
-from tests.support.clusters import short_folder
+from pyengine.queries.query import QueryDoor
+from tests.support.servers.clusters import short_folder
 
 
 @pytest.mark.slow

@@ -12,7 +12,7 @@ import httpx
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from tests.support.clusters import running_cluster
+from tests.support.servers.clusters import running_cluster
 
 pytestmark = [
     pytest.mark.slow,

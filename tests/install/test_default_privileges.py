@@ -1,7 +1,7 @@
 """The revoke statements of docs/operate/security.md."""
 
 from pyengine import install
-from tests.support.pages import PAGES, blocks
+from tests.support.project.pages import PAGES, blocks
 
 REVOKED = "select oid from pg_proc where not has_function_privilege('kl_query', oid, 'execute')"
 

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pyengine import programs
-from tests.support.daemons import Postgres, daemon_directory
-from tests.support.documents import encoded, resource, state
-from tests.support.forking import KL, KLD
-from tests.support.pages import PAGES, ROOT, blocks
-from tests.support.service import serving
-from tests.support.terraform import Terraform, environment
+from pyengine.embedded import programs
+from tests.support.modules.terraform import Terraform, environment
+from tests.support.processes.forking import KL, KLD
+from tests.support.project.pages import PAGES, ROOT, blocks
+from tests.support.servers.daemons import Postgres, daemon_directory
+from tests.support.servers.service import serving
+from tests.support.states.documents import encoded, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -9,14 +9,14 @@ import sys
 
 import pytest
 
-from pyengine import programs
+from pyengine.embedded import programs
 from pyengine.errors import KilolockError
-from tests.support import prerequisites
-from tests.support.certificates import self_signed
-from tests.support.clusters import NEWEST
-from tests.support.conda_channel import running_channel
-from tests.support.new_machine import PUSH, new_machine
-from tests.support.waiting import wait_for
+from tests.support.network.certificates import self_signed
+from tests.support.network.conda_channel import running_channel
+from tests.support.processes import prerequisites
+from tests.support.processes.new_machine import PUSH, new_machine
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import NEWEST
 
 pytestmark = pytest.mark.slow
 

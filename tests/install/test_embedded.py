@@ -14,7 +14,7 @@ import pytest
 from pyengine import install
 from pyengine.embedded import EmbeddedServer, embedded, exists
 from pyengine.errors import KilolockError
-from tests.support.clusters import VERSIONS, short_folder
+from tests.support.servers.clusters import VERSIONS, short_folder
 
 pytestmark = pytest.mark.slow
 

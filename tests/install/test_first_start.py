@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from pyengine import programs
-from tests.support.clusters import NEWEST
-from tests.support.new_machine import PUSH, new_machine
-from tests.support.waiting import wait_for
+from pyengine.embedded import programs
+from tests.support.processes.new_machine import PUSH, new_machine
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import NEWEST
 
 pytestmark = pytest.mark.slow
 
@@ -143,7 +143,7 @@ def test_a_start_waits_for_the_initdb_of_a_killed_one(machine):
 def test_a_start_finishes_what_killed_ones_have_left(machine):
     modules = (
         "from pyengine import install; from pyengine.embedded import server\n"
-        "from pyengine.install import _catalog\n"
+        "from pyengine.install import provider_catalog\n"
         f"async def migrate_and_die(url, migrate=install.migrate): ({DIE})(await migrate(url))\n"
     )
     deaths = [

@@ -6,11 +6,12 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from pyengine import db, install, programs
+from pyengine import db, install
+from pyengine.embedded import programs
 from pyengine.errors import KilolockError
 from pyengine.install import tree
 from pyengine.install.tree import SqlTree
-from tests.support.clusters import Cluster, Database
+from tests.support.servers.clusters import Cluster, Database
 
 
 def _migrate(database: Database, sql: SqlTree | None = None, **options: int) -> install.Outcome:

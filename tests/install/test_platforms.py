@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from pyengine import programs
+from pyengine.embedded import programs
 from pyengine.errors import KilolockError
-from tests.support.client import ROOT
+from tests.support.processes.client import ROOT
 
 
 @pytest.mark.parametrize("module", ["cli.main", "server.commands"])

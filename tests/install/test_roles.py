@@ -8,9 +8,9 @@ from click.testing import CliRunner
 from pyengine import install
 from pyengine.errors import KilolockError
 from server.commands import kld
-from tests.support.clusters import Cluster, Database
-from tests.support.pages import PAGES, blocks
-from tests.support.service import serving
+from tests.support.project.pages import PAGES, blocks
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.service import serving
 
 pytestmark = pytest.mark.slow
 

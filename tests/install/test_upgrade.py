@@ -9,9 +9,9 @@ from pyengine import install
 from pyengine.errors import KilolockError
 from pyengine.install import tree
 from pyengine.install.tree import SqlTree
-from tests.support.clusters import Cluster
-from tests.support.documents import lock_info, resource, state
-from tests.support.service import running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info, resource, state
 
 _MIGRATION = "alter table kl_internal.states add note text not null default '';"
 

@@ -17,9 +17,9 @@ from grafana_foundation_sdk.models.dashboard import Dashboard
 
 from cli.main import kl
 from server.commands import kld
-from tests.support.certificates import self_signed
-from tests.support.daemons import free_ports
-from tests.support.waiting import wait_for
+from tests.support.network.certificates import self_signed
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.daemons import free_ports
 
 pytestmark = pytest.mark.variant
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from docs.generators import commands, functions, sql, tables
-from tests.support.clusters import Cluster
-from tests.support.pages import PAGES, ROOT, anchor, blocks
+from tests.support.project.pages import PAGES, ROOT, anchor, blocks
+from tests.support.servers.clusters import Cluster
 
 pytestmark = pytest.mark.variant
 

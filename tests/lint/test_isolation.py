@@ -8,15 +8,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.client import start
-from tests.support.pages import ROOT
+from tests.support.processes.client import start
+from tests.support.project.pages import ROOT
 
 REPORT = """
 import json, os, sys
 os.geteuid = lambda: int(sys.argv[1])
 import tests.conftest
 from pyengine import settings
-from tests.support import forking
+from tests.support.processes import forking
 paths = [settings.default_data_dir(), settings.approved_servers(), os.path.expanduser("~")]
 print(json.dumps([list(map(str, paths)), dict(os.environ), forking._ENVIRONMENT]))
 """

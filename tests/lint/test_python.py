@@ -12,13 +12,13 @@ MAY_IMPORT = {
     "server": {"pyengine", "server"},
     "cli": {"pyengine", "cli"},
 }
-WORKFLOWS = ROOT / "pyengine" / "_workflows"
+WORKFLOWS = ROOT / "pyengine" / "client"
 TERMINAL = re.compile(
     r"print|input|exit|quit|SystemExit|getpass\.getpass|traceback\.print_\w+|os\._exit|os\.isatty"
     r"|sys(\.(exit|_*std(in|out|err)_*))?"
 )
 # These end a forked child, which must not return into its parent's code.
-FORKS = {"client/delegate.py": {"os._exit"}, "roots/running/jobs.py": {"os._exit"}}
+FORKS = {"connections/delegate.py": {"os._exit"}, "roots/running/jobs.py": {"os._exit"}}
 
 
 @pytest.mark.parametrize("package", MAY_IMPORT)
@@ -74,8 +74,10 @@ def test_the_workflows_neither_print_nor_prompt_nor_exit():
     assert found == FORKS
 
 
-def test_the_map_of_the_workflows_has_each_package():
-    listed = re.findall(r"(?m)^    (\w+(?:/|\.py)) ", (WORKFLOWS / "__init__.py").read_text())
-    packages = [f"{path.parent.name}/" for path in WORKFLOWS.glob("*/__init__.py")]
-    modules = [path.name for path in WORKFLOWS.glob("[!_]*.py")]
+@pytest.mark.parametrize("name", ["pyengine", "pyengine/client", "pyengine/client/configuration"])
+def test_the_map_of_a_package_has_each_part(name):
+    directory = ROOT / name
+    listed = re.findall(r"(?m)^    (\w+(?:/|\.py)) ", (directory / "__init__.py").read_text())
+    packages = [f"{path.parent.name}/" for path in directory.glob("*/__init__.py")]
+    modules = [path.name for path in directory.glob("[!_]*.py")]
     assert sorted(listed) == sorted(packages + modules)

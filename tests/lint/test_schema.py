@@ -5,7 +5,7 @@ import pytest
 
 from docs.generators import catalog
 from pyengine.install import tree
-from tests.support.clusters import Cluster, Database
+from tests.support.servers.clusters import Cluster, Database
 
 pytestmark = pytest.mark.variant
 

@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests.support.clusters import NEWEST, VERSIONS
-from tests.support.pages import ROOT
+from tests.support.project.pages import ROOT
+from tests.support.servers.clusters import NEWEST, VERSIONS
 
 pytestmark = pytest.mark.slow
 

@@ -3,8 +3,8 @@ import sys
 
 import pytest
 
-from tests.support.pages import ROOT
-from tests.support.terraform import environment
+from tests.support.modules.terraform import environment
+from tests.support.project.pages import ROOT
 
 SKIPPING = """
 import pytest

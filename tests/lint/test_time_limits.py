@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.support.pages import ROOT
+from tests.support.project.pages import ROOT
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 from server import commands
-from tests.support.client import Kl
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.processes.client import Kl
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
 
 
 @pytest.fixture(scope="session")

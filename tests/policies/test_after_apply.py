@@ -2,12 +2,12 @@
 
 import pytest
 
-from pyengine._workflows.policies.after_apply import name_added_violations
-from pyengine._workflows.policies.checking import check_plans
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.after_apply import name_added_violations
+from pyengine.client.policies.checking import check_plans
+from pyengine.client.policies.plans import read_plan
 from pyengine.settings import load
-from tests.support.documents import instance, resource, state
-from tests.support.policies import HIDDEN, TAKEN, change, plan, queues, stored
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.policies import HIDDEN, TAKEN, change, plan, queues, stored
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("kl")]
 

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, encoded, instance, resource, state
-from tests.support.policies import TAKEN, change, plan, queues, stored
+from tests.support.states.documents import ENCRYPTED, encoded, instance, resource, state
+from tests.support.states.policies import TAKEN, change, plan, queues, stored
 
 pytestmark = pytest.mark.slow
 

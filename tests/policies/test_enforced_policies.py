@@ -4,10 +4,10 @@ import uuid
 
 import pytest
 
-from tests.support import engine
-from tests.support.documents import encoded, lock_info, resource
-from tests.support.guarded import Guarded
-from tests.support.policies import TAKEN, queues, stored
+from tests.support.servers import engine
+from tests.support.servers.guarded import Guarded
+from tests.support.states.documents import encoded, lock_info, resource
+from tests.support.states.policies import TAKEN, queues, stored
 
 variant = pytest.mark.variant
 APPLY = "OperationTypeApply"

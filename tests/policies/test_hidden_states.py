@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, resource, state, without_schema
-from tests.support.policies import TAKEN, change, plan
+from tests.support.states.documents import ENCRYPTED, resource, state, without_schema
+from tests.support.states.policies import TAKEN, change, plan
 
 HIDDEN = "queries cannot fully see old (no schema, 1 object of acme_widget)"
 

@@ -3,9 +3,9 @@
 import pytest
 
 from pyengine.install import tree
-from tests.support.documents import state
-from tests.support.old_states import block
-from tests.support.policies import stored
+from tests.support.states.documents import state
+from tests.support.states.old_states import block
+from tests.support.states.policies import stored
 
 SHIPPED = sorted((tree.directory() / "policies").glob("*.sql"))
 POLICY = "select state_name, address, 'a' as message from planned_resources where {}"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.named_secrets import PLANTED, document, planted
-from tests.support.policies import change, plan, queues
+from tests.support.states.named_secrets import PLANTED, document, planted
+from tests.support.states.policies import change, plan, queues
 
 pytestmark = pytest.mark.slow
 

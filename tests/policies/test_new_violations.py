@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from pyengine._workflows.policies.checking import check_plans
-from pyengine._workflows.policies.plans import read_plan, removal_plan
+from pyengine.client.policies.checking import check_plans
+from pyengine.client.policies.plans import read_plan, removal_plan
 from pyengine.settings import load
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.policies import TAKEN, change, plan, queues, stored
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
+from tests.support.states.policies import TAKEN, change, plan, queues, stored
 
 pytestmark = pytest.mark.slow
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import node_of
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.policies.origins import Origins
-from pyengine._workflows.policies.plan_json import parse_plan
-from tests.support.policies import change, plan
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.syntax.addresses import node_of
+from pyengine.client.policies.origins import Origins
+from pyengine.client.policies.plan_json import parse_plan
+from tests.support.states.policies import change, plan
 
 FILES = """
 variable "given" {}

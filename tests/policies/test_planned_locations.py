@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.policies import change, plan
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.policies import change, plan
 
 pytestmark = pytest.mark.slow
 

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
-from pyengine._workflows.policies.checking import check_plans
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.checking import check_plans
+from pyengine.client.policies.plans import read_plan
 from pyengine.settings import load
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.policies import change, plan, queues, stored
+from tests.support.states.documents import instance, output, remote_state, resource, state
+from tests.support.states.policies import change, plan, queues, stored
 
 pytestmark = pytest.mark.slow
 

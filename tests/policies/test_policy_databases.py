@@ -10,18 +10,18 @@ from click.testing import CliRunner
 from psycopg.conninfo import make_conninfo
 
 from pyengine import db
-from pyengine._policies.evaluation import check
-from pyengine._policies.messages import CheckRequest, EncodedPlan
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.plans import read_plan
 from pyengine.errors import KilolockError
-from pyengine.places import Places
-from pyengine.query import Limits, QueryDoor
+from pyengine.policies.evaluation import check
+from pyengine.policies.messages import CheckRequest, EncodedPlan
+from pyengine.queries.query import Limits, QueryDoor
+from pyengine.store.places import Places
 from server.commands import kld
-from tests.support.guarded import Guarded
-from tests.support.policies import TAKEN, change, plan, queues, stored
-from tests.support.replicas import following
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.replicas import following
+from tests.support.servers.service import running_server
+from tests.support.states.policies import TAKEN, change, plan, queues, stored
 
 pytestmark = pytest.mark.slow
 

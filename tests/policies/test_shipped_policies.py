@@ -6,11 +6,11 @@ from dataclasses import replace
 import pytest
 
 from pyengine.install import tree
-from tests.support import aws_plans
-from tests.support.documents import instance, resource
-from tests.support.forking import KL
-from tests.support.service import running_server
-from tests.support.terraform import Terraform, programs
+from tests.support.estates import aws_plans
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.forking import KL
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource
 
 pytestmark = pytest.mark.slow
 

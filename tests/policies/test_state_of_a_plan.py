@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import encoded, instance, resource, state
-from tests.support.policies import change, plan
+from tests.support.states.documents import encoded, instance, resource, state
+from tests.support.states.policies import change, plan
 
 
 def with_queue(identifier):

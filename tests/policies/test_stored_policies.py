@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.policies.checking import check_plans, stored_policies
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.checking import check_plans, stored_policies
+from pyengine.client.policies.plans import read_plan
 from pyengine.settings import load
-from tests.support.policies import HIDDEN, TAKEN, change, plan, queues, stored
-from tests.support.service import serving
+from tests.support.servers.service import serving
+from tests.support.states.policies import HIDDEN, TAKEN, change, plan, queues, stored
 
 pytestmark = pytest.mark.slow
 

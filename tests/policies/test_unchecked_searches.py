@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.policies import change, plan
+from tests.support.states.policies import change, plan
 
 pytestmark = pytest.mark.slow
 

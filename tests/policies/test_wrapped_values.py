@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.old_states import block
-from tests.support.policies import change, plan
-from tests.support.typed_views import renew
+from tests.support.servers.typed_views import renew
+from tests.support.states.documents import state
+from tests.support.states.old_states import block
+from tests.support.states.policies import change, plan
 
 POLICY = "select state_name, address, 'forbidden' as message from planned_resources where {}"
 MISSING = POLICY.format("properties -> 'manifest' -> 'roleRef' ->> 'name' = 'cluster-admin'")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyengine._workflows.terraform.releases import has_known_init, has_known_plan_file
+from pyengine.client.terraform.releases import has_known_init, has_known_plan_file
 
 
 @pytest.mark.parametrize(

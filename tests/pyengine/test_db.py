@@ -7,7 +7,7 @@ import pytest
 
 from pyengine import db
 from pyengine.errors import KilolockError
-from tests.support.clusters import Database
+from tests.support.servers.clusters import Database
 
 _TOKEN = "select current_setting('kl.token', true)"
 

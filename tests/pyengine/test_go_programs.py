@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyengine import _go_programs
-from pyengine._go_programs import collection_settings, with_defaults
+from pyengine.provider import go_programs
+from pyengine.provider.go_programs import collection_settings, with_defaults
 
 GIB = 1 << 30
 HIDDEN_PARENT = f"cache 0\nhierarchical_memory_limit {GIB}\ntotal_cache 0"
@@ -14,14 +14,14 @@ def machine(tmp_path, monkeypatch):
     """Return a function that sets the machine's memory, and the files of its control groups."""
 
     def describe(size, own_groups="", **files):
-        monkeypatch.setattr(_go_programs, "sysconf", {"SC_PHYS_PAGES": size, "SC_PAGE_SIZE": 1}.get)
+        monkeypatch.setattr(go_programs, "sysconf", {"SC_PHYS_PAGES": size, "SC_PAGE_SIZE": 1}.get)
         (tmp_path / "own").write_text(own_groups)
         for name, limit in files.items():
             (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name).write_text(f"{limit}\n")
 
-    monkeypatch.setattr(_go_programs, "_CGROUPS", tmp_path)
-    monkeypatch.setattr(_go_programs, "_OWN_CGROUPS", tmp_path / "own")
+    monkeypatch.setattr(go_programs, "_CGROUPS", tmp_path)
+    monkeypatch.setattr(go_programs, "_OWN_CGROUPS", tmp_path / "own")
     collection_settings.cache_clear()
     yield describe
     collection_settings.cache_clear()

@@ -7,13 +7,13 @@ import sys
 import pytest
 
 from pyengine import settings
-from pyengine.backend_block import written_backend
 from pyengine.provider.cli_config import CliConfig, read_cli_config
 from pyengine.provider.discovery import SearchPath, os_arch
 from pyengine.provider.errors import ProviderError
 from pyengine.provider.lockfile import LOCK_FILE, LockedProvider, read_lock_file
-from tests.support.client import ROOT
-from tests.support.terraform import Terraform, programs
+from pyengine.settings.backend_block import written_backend
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.processes.client import ROOT
 
 URL = "http://127.0.0.1:9/v1/states/prod"
 WIDGET = "registry.terraform.io/acme/widget"

@@ -4,7 +4,7 @@ import pytest
 
 from pyengine.errors import KilolockError
 from pyengine.settings import split_state_url
-from pyengine.state_url import StateUrl, shown_server, state_path, with_slice
+from pyengine.settings.state_url import StateUrl, shown_server, state_path, with_slice
 
 STATES = "https://h/v1/states/"
 

@@ -3,8 +3,8 @@
 import pglast
 import pytest
 
-from pyengine._statements.flattening import flatten
-from pyengine._statements.reads import find_reads
+from pyengine.queries.user_sql.flattening import flatten
+from pyengine.queries.user_sql.reads import find_reads
 
 
 def reads_of(sql):

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.clusters import Cluster, Database
-from tests.support.leftovers import nothing_left
-from tests.support.refreshing import Refreshing
+from tests.support.clouds.refreshing import Refreshing
+from tests.support.processes.leftovers import nothing_left
+from tests.support.servers.clusters import Cluster, Database
 
 
 @pytest.fixture(scope="session")

@@ -10,11 +10,12 @@ from typing import Any
 import msgspec
 import pytest
 
-from pyengine import db, statefile, states
+from pyengine import db, statefile
 from pyengine.errors import KilolockError
-from pyengine.places import Places
-from tests.support.documents import Json, encoded, instance, lock_info, state
-from tests.support.refreshing import PROVIDER, SOURCE, Refreshing
+from pyengine.store import states
+from pyengine.store.places import Places
+from tests.support.clouds.refreshing import PROVIDER, SOURCE, Refreshing
+from tests.support.states.documents import Json, encoded, instance, lock_info, state
 
 Drift = dict[str, tuple[str, bool]]
 

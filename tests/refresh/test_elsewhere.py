@@ -3,8 +3,8 @@
 import msgpack
 import pytest
 
-from tests.support.documents import instance
-from tests.support.refreshing import PROVIDER, Refreshing, changes, error, thing, widget
+from tests.support.clouds.refreshing import PROVIDER, Refreshing, changes, error, thing, widget
+from tests.support.states.documents import instance
 
 pytestmark = pytest.mark.slow
 

@@ -10,10 +10,10 @@ import pytest
 
 from pyengine.errors import KilolockError
 from pyengine.refresh.result import Result
-from tests.support.documents import ENCRYPTED, lock_info
-from tests.support.refreshing import SCHEMA, Refreshing, changes, error, thing, widget
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.clouds.refreshing import SCHEMA, Refreshing, changes, error, thing, widget
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, lock_info
 
 pytestmark = pytest.mark.slow
 

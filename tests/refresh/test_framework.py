@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 
 from tests.provider_stub.install import install_program
-from tests.support.documents import Json
-from tests.support.refreshing import Refreshing, changes
+from tests.support.clouds.refreshing import Refreshing, changes
+from tests.support.states.documents import Json
 
 pytestmark = pytest.mark.variant
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import instance
-from tests.support.refreshing import PROVIDER, SCHEMA, SOURCE, changes, error, thing, widget
+from tests.support.clouds.refreshing import PROVIDER, SCHEMA, SOURCE, changes, error, thing, widget
+from tests.support.states.documents import instance
 
 GONE = {"new_state_json": None}
 

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from tests.support.documents import Json, instance
-from tests.support.refreshing import (
+from tests.support.clouds.refreshing import (
     PLAIN,
     PROVIDER,
     SECRET_PATH,
@@ -16,6 +15,7 @@ from tests.support.refreshing import (
     thing,
     widget,
 )
+from tests.support.states.documents import Json, instance
 
 
 def test_schemas_are_cached(at: Refreshing) -> None:

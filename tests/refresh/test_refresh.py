@@ -7,8 +7,7 @@ import psycopg
 import pytest
 
 from pyengine.errors import KilolockError
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.refreshing import (
+from tests.support.clouds.refreshing import (
     PLAIN,
     PROVIDER,
     SCHEMA,
@@ -19,8 +18,9 @@ from tests.support.refreshing import (
     thing,
     widget,
 )
-from tests.support.service import Backend
-from tests.support.writing import put
+from tests.support.servers.service import Backend
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
 
 GONE: dict[str, Any] = {"new_state_json": None}
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import Json
-from tests.support.refreshing import PROVIDER, Refreshing
+from tests.support.clouds.refreshing import PROVIDER, Refreshing
+from tests.support.states.documents import Json
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance
-from tests.support.refreshing import SCHEMA, changes, thing, widget
+from tests.support.clouds.refreshing import SCHEMA, changes, thing, widget
+from tests.support.states.documents import instance
 
 DRIFTED = {"new_state_json": thing("a", size=2)}
 

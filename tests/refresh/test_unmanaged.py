@@ -2,9 +2,7 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED
-from tests.support.findings import Team, aws
-from tests.support.listing import (
+from tests.support.clouds.listing import (
     ACCOUNT,
     LOGS,
     OTHER_ACCOUNT,
@@ -18,6 +16,8 @@ from tests.support.listing import (
     remove_everything,
     run_listing,
 )
+from tests.support.states.documents import ENCRYPTED
+from tests.support.states.findings import Team, aws
 
 APP = log_group("app")
 KEY = aws("aws_kms_key.a", arn=f"arn:aws:kms:{REGION}:{ACCOUNT}:key/a")

@@ -3,8 +3,7 @@
 import pytest
 from psycopg.types.json import Jsonb
 
-from tests.support.findings import Team
-from tests.support.listing import (
+from tests.support.clouds.listing import (
     LOGS,
     REGION,
     found,
@@ -16,6 +15,7 @@ from tests.support.listing import (
     run_listing,
     tagged,
 )
+from tests.support.states.findings import Team
 
 
 @pytest.fixture

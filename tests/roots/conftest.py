@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.monorepo import Monorepo
-from tests.support.terraform import Terraform, programs
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.teams.monorepo import Monorepo
 
 # As in tests/acceptance: CI repeats the tests marked `opentofu` on the second binary.
 _PROGRAMS = [

@@ -2,8 +2,8 @@
 
 import uuid
 
-from tests.support.disk import REQUIRED, install_disk, item, use_account
-from tests.support.policies import stored
+from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
+from tests.support.states.policies import stored
 
 
 def refusal(repository, root, line):

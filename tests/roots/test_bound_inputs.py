@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.reviewed_values import (
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.teams.reviewed_values import (
     APPLY,
     PLACEHOLDERS,
     PLAN,
@@ -12,7 +13,6 @@ from tests.support.reviewed_values import (
     review,
     summary,
 )
-from tests.support.scoped_plans import install_providers
 
 PIN = 'variable "pin" { sensitive = true }\n'
 JOB = 'variable "job" { default = "0" }\n'

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.forking import KL
-from tests.support.waiting import wait_for
+from tests.support.processes.forking import KL
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.slow
 

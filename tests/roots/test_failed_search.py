@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.gateway import running_gateway
+from tests.support.network.gateway import running_gateway
 
 pytestmark = pytest.mark.slow
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.planning.reporting.summary import Section, as_markdown
-from tests.support.reviewed_values import APPLY, PLACEHOLDERS, PLAN, review, summary
-from tests.support.scoped_plans import install_providers
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.summary import Section, as_markdown
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.teams.reviewed_values import APPLY, PLACEHOLDERS, PLAN, review, summary
 
 FREE = "these inputs are free, and may differ in the apply: "
 # Each of these reads its own file, whose path follows from variables and local values.

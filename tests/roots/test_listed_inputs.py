@@ -2,14 +2,14 @@
 
 import pytest
 
-from pyengine._workflows.configuration import file_sets
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
-from pyengine._workflows.configuration.input_files import find_inputs
-from pyengine._workflows.configuration.statements import Statements
-from tests.support.branches import shell
-from tests.support.monorepo import git_module
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.fingerprints import Fingerprints, Surroundings
+from pyengine.client.configuration.files.input_files import find_inputs
+from pyengine.client.configuration.graph.statements import Statements
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.configuration.values import file_sets
+from tests.support.teams.branches import shell
+from tests.support.teams.monorepo import git_module
 
 pytestmark = pytest.mark.slow
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from pyengine._workflows.configuration.addresses import Node
-from pyengine._workflows.conflicts.excerpts import Excerpt
-from pyengine._workflows.roots.reviewing.effects import Effects, subtype_of
-from pyengine._workflows.roots.reviewing.lookup_matching import Lookup
-from tests.support.scoped_plans import install_providers
+from pyengine.client.configuration.syntax.addresses import Node
+from pyengine.client.conflicts.excerpts import Excerpt
+from pyengine.client.roots.reviewing.effects import Effects, subtype_of
+from pyengine.client.roots.reviewing.lookup_matching import Lookup
+from tests.support.modules.scoped_plans import install_providers
 
 VPC = Excerpt.of("aws_vpc.a", {"id": "vpc-1", "name": "main"})
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.evaluation import UNKNOWN
-from pyengine._workflows.configuration.remote_state_urls import find_reads
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.values.evaluation import UNKNOWN
+from pyengine.client.configuration.values.remote_state_urls import find_reads
 
 READER = """data "terraform_remote_state" "x" {
   backend = "http"

@@ -5,9 +5,9 @@ from contextlib import ExitStack
 import pytest
 
 from pyengine.install import tree
-from tests.support.cloud import running_cloud
-from tests.support.policies import stored
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.cloud import running_cloud
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.states.policies import stored
 
 PROVIDER = """
 variable "tags" { default = { owner = "shop", environment = "prod" } }

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, summary
-from tests.support.scoped_plans import install_providers
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.teams.reviewed_values import APPLY, PLAN, TAG, VAULT, leaked, summary
 
 
 @pytest.mark.slow

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.network_mirror import network_mirror
-from tests.support.scoped_plans import install_providers, mirror_of
+from tests.support.modules.scoped_plans import install_providers, mirror_of
+from tests.support.network.network_mirror import network_mirror
 
 pytestmark = pytest.mark.slow
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.values.unknown import planned_attributes
-from pyengine._workflows.policies.plan_json import decode_values, parse_plan, true_paths
-from pyengine._workflows.terraform.plan_file import read_plan
-from pyengine._workflows.terraform.plan_values import read_plan_values
-from tests.support.scoped_plans import files_of, install_providers
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.planning.values.unknown import planned_attributes
+from pyengine.client.policies.plan_json import decode_values, parse_plan, true_paths
+from pyengine.client.terraform.plan_file import read_plan
+from pyengine.client.terraform.plan_values import read_plan_values
+from tests.support.modules.scoped_plans import files_of, install_providers
 
 BLOCKS = r"""
 variable "given" { type = object({ a = list(number), b = bool }) }

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.monorepo import Monorepo, git_module
-from tests.support.network_mirror import network_mirror
-from tests.support.relay import relaying
-from tests.support.scoped_plans import install_providers, mirror_of
-from tests.support.switching import block
-from tests.support.terraform import OLD_BINARIES, Terraform
+from tests.support.clouds.relay import relaying
+from tests.support.modules.scoped_plans import install_providers, mirror_of
+from tests.support.modules.switching import block
+from tests.support.modules.terraform import OLD_BINARIES, Terraform
+from tests.support.network.network_mirror import network_mirror
+from tests.support.teams.monorepo import Monorepo, git_module
 
 pytestmark = pytest.mark.slow
 
@@ -23,7 +23,7 @@ LOCK_FILE = ".terraform.lock.hcl"
 NULL = 'resource "null_resource" "a" {}'
 PET = 'resource "random_pet" "a" {}'
 COUNTING = """
-from pyengine._workflows.terraform.relay import schemas
+from pyengine.client.terraform.relay import schemas
 from pyengine.provider import lockfile
 def counted(function):
     def call(*args):

@@ -5,10 +5,10 @@ import json
 import httpx
 import pytest
 
-from tests.support.constructs_opentofu import ENCRYPTION
-from tests.support.disk import REQUIRED, install_disk, item
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
+from tests.support.clouds.disk import REQUIRED, install_disk, item
+from tests.support.modules.constructs_opentofu import ENCRYPTION
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
 
 CHANGED = "disk_item.changed (size changed outside Terraform)"
 DELETED = "disk_item.deleted (deleted outside Terraform)"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.monorepo import Monorepo
-from tests.support.placing import move_environment
-from tests.support.reviewed_values import APPLY, leaked
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.teams.monorepo import Monorepo
+from tests.support.teams.reviewed_values import APPLY, leaked
 
 pytestmark = pytest.mark.slow
 

@@ -3,7 +3,7 @@
 import pytest
 
 from cli.commands.recursive import is_review
-from pyengine._workflows.roots.reviewing.review_file import Review, read_review
+from pyengine.client.roots.reviewing.review_file import Review, read_review
 from pyengine.errors import KilolockError
 
 

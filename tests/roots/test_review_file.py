@@ -7,11 +7,11 @@ import stat
 import msgspec
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.roots.skipping.files import files_digest
-from tests.support.disk import REQUIRED, install_disk, item, use_account
-from tests.support.scoped_plans import install_providers
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.roots.skipping.files import files_digest
+from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
+from tests.support.modules.scoped_plans import install_providers
 
 REPLACE, CREATE_FIRST = ("delete", "create"), ("create", "delete")
 FAILS = 'provisioner "local-exec" { command = "test -e ../cured" }'

@@ -6,12 +6,12 @@ import time
 
 import pytest
 
-from pyengine._workflows.configuration.graph import Configuration
-from pyengine._workflows.configuration.installed import InstalledModule, write_installed
-from pyengine._workflows.roots.reviewing.digests import module_digests
-from pyengine._workflows.roots.reviewing.releases import release_digests
-from tests.support.monorepo import git_module
-from tests.support.reviewed_values import APPLY, PLAN
+from pyengine.client.configuration.graph.dependencies import Configuration
+from pyengine.client.configuration.syntax.installed import InstalledModule, write_installed
+from pyengine.client.roots.reviewing.digests import module_digests
+from pyengine.client.roots.reviewing.releases import release_digests
+from tests.support.teams.monorepo import git_module
+from tests.support.teams.reviewed_values import APPLY, PLAN
 
 STOP = "these modules differ from the reviewed ones: "
 

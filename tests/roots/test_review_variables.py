@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.roots.reviewing.given_variables import find_forgotten, find_given
-from pyengine._workflows.roots.root import DiscoveredRoot
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.roots.reviewing.given_variables import find_forgotten, find_given
+from pyengine.client.roots.root import DiscoveredRoot
 
 TAG = 'variable "tag" { default = "latest" }\n'
 SERVICE = TAG + 'R "a" { input = var.tag }\noutput "tag" { value = var.tag }'

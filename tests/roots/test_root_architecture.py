@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.relay import relaying, was_relayed
-from tests.support.scoped_plans import install_providers
-from tests.support.startup import OTHER_ARCHITECTURE, at_startup
+from tests.support.clouds.relay import relaying, was_relayed
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.processes.startup import OTHER_ARCHITECTURE, at_startup
 
 
 @pytest.mark.costly

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.constructs_opentofu import ENCRYPTION
-from tests.support.terraform import programs
+from tests.support.modules.constructs_opentofu import ENCRYPTION
+from tests.support.modules.terraform import programs
 
 
 def _merge(repository, text):

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 
-from pyengine._workflows.roots.discovering.discovery import Discovery
+from pyengine.client.roots.discovering.discovery import Discovery
 from pyengine.errors import KilolockError
 
 EMPTY = 'terraform {\n  backend "http" {}\n}\n'

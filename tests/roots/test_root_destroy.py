@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.scoped_plans import install_providers
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.slow
 

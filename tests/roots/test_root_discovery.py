@@ -4,13 +4,13 @@ import json
 
 import pytest
 
-from pyengine._workflows.configuration.evaluation import UNKNOWN
-from pyengine._workflows.roots.discovering.discovery import Discovery
+from pyengine.client.configuration.values.evaluation import UNKNOWN
+from pyengine.client.roots.discovering.discovery import Discovery
 from pyengine.errors import KilolockError
-from tests.support.documents import resource, state
-from tests.support.guarded import Guarded
-from tests.support.monorepo import Monorepo
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import resource, state
+from tests.support.teams.monorepo import Monorepo
 
 STATES = "https://kl.example.com/v1/states/"
 BACKEND = 'terraform {\n  backend "http" {\n    address = "%sapp"\n  }\n}\n' % STATES  # noqa: UP031

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.disk import REQUIRED, install_disk, item, use_account
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
+from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
 
 pytestmark = pytest.mark.slow
 

@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from pyengine._workflows.configuration.graph import ALL
-from pyengine._workflows.terraform.plan_file import read_plan
-from pyengine._workflows.terraform.state_blocks import Pulled, find_pulled_state
-from tests.support.documents import instance, resource, state
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
+from pyengine.client.configuration.graph.dependencies import ALL
+from pyengine.client.terraform.plan_file import read_plan
+from pyengine.client.terraform.state_blocks import Pulled, find_pulled_state
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
+from tests.support.states.documents import instance, resource, state
 
 on_opentofu = pytest.mark.parametrize(
     "repository", ["tofu"] if "tofu" in programs() else [], indirect=True

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.support.disk import REQUIRED, install_disk, item, use_account
+from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
 
 pytestmark = pytest.mark.costly
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.scoped_plans import install_providers
+from tests.support.modules.scoped_plans import install_providers
 
 pytestmark = pytest.mark.slow
 

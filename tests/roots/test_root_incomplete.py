@@ -2,9 +2,9 @@
 
 import pytest
 
-from pyengine._workflows.terraform.masking import without_secrets
-from tests.support.monorepo import summarized
-from tests.support.scoped_plans import install_providers
+from pyengine.client.terraform.masking import without_secrets
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.teams.monorepo import summarized
 
 
 @pytest.fixture

@@ -4,11 +4,11 @@ import sys
 
 import pytest
 
-from pyengine._workflows.configuration.checkout import Checkout
-from pyengine._workflows.configuration.fingerprints import Fingerprints, Surroundings
-from pyengine._workflows.configuration.statements import Statements
+from pyengine.client.configuration.files.checkout import Checkout
+from pyengine.client.configuration.files.fingerprints import Fingerprints, Surroundings
+from pyengine.client.configuration.graph.statements import Statements
 from tests.provider_stub.install import install_program
-from tests.support.monorepo import git_module
+from tests.support.teams.monorepo import git_module
 
 DECLARATIONS = """
 variable "env" { default = "dev" }

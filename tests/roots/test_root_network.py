@@ -6,11 +6,11 @@ import socket
 import psutil
 import pytest
 
-from tests.support.certificates import self_signed
-from tests.support.leftovers import is_alive
-from tests.support.service import running_server
-from tests.support.startup import NetworkTrace
-from tests.support.waiting import wait_for
+from tests.support.network.certificates import self_signed
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.startup import NetworkTrace
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
 
 pytestmark = pytest.mark.slow
 

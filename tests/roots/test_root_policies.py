@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.forking import KL
-from tests.support.policies import stored
-from tests.support.terraform import programs
+from tests.support.modules.terraform import programs
+from tests.support.processes.forking import KL
+from tests.support.states.policies import stored
 
 # The input of a terraform_data stands for a name in the cloud.
 UNIQUE = """

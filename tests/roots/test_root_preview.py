@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.monorepo import summarized
+from tests.support.teams.monorepo import summarized
 
 
 def test_a_reader_is_planned_against_the_planned_outputs(repository):

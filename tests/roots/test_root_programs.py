@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from tests.support.scoped_plans import install_providers
+from tests.support.modules.scoped_plans import install_providers
 
 APPLY = ("apply", "-recursive", "-auto-approve")
 

@@ -11,8 +11,8 @@ from itertools import count
 
 import pytest
 
-from tests.support.monorepo import summarized
-from tests.support.state_changes import outside_of
+from tests.support.states.state_changes import outside_of
+from tests.support.teams.monorepo import summarized
 
 pytestmark = pytest.mark.slow
 

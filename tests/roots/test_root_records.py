@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.chat import running_chat
+from tests.support.network.chat import running_chat
 
 pytestmark = pytest.mark.slow
 

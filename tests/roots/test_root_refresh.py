@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.support.chat import running_chat
-from tests.support.constructs_opentofu import ENCRYPTION
-from tests.support.documents import encoded
-from tests.support.documents import state as state_document
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
+from tests.support.modules.constructs_opentofu import ENCRYPTION
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
+from tests.support.network.chat import running_chat
+from tests.support.states.documents import encoded
+from tests.support.states.documents import state as state_document
 
 
 def two_files(directory, name):

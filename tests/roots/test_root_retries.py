@@ -8,7 +8,7 @@ from threading import Thread
 import httpx
 import pytest
 
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -6,11 +6,11 @@ import signal
 
 import pytest
 
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.roots.outcome import RootOutcome, Status
-from pyengine._workflows.roots.reviewing import report
-from tests.support.network_mirror import network_mirror
-from tests.support.waiting import wait_for
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.roots.outcome import RootOutcome, Status
+from pyengine.client.roots.reviewing import report
+from tests.support.network.network_mirror import network_mirror
+from tests.support.processes.waiting import wait_for
 
 FAILS = 'provisioner "local-exec" { command = "test -e ../cured" }'
 

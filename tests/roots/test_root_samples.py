@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from tests.support.disk import App, item, use_account
-from tests.support.documents import lock_info
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.disk import App, item, use_account
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.states.documents import lock_info
 
 LOOKUP = """
 data "terraform_remote_state" "lookup" {

@@ -4,11 +4,11 @@ import subprocess
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.monorepo import git_module
-from tests.support.rest_cloud import PROVIDER, running_rest_cloud
-from tests.support.rest_estate import REPOS
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.rest_cloud import PROVIDER, running_rest_cloud
+from tests.support.modules.rest_estate import REPOS
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.states.documents import state
+from tests.support.teams.monorepo import git_module
 
 
 def test_a_root_is_skipped_until_an_input_or_its_state_changes(repository, service):

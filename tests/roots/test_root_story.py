@@ -5,11 +5,11 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.buckets import Bucket, aws_variables, use_cloud
-from tests.support.cloud import running_cloud
-from tests.support.guarded import Guarded
-from tests.support.monorepo import Monorepo, summarized
-from tests.support.service import running_server
+from tests.support.clouds.buckets import Bucket, aws_variables, use_cloud
+from tests.support.clouds.cloud import running_cloud
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.teams.monorepo import Monorepo, summarized
 
 pytestmark = pytest.mark.slow
 

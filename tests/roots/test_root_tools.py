@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.monorepo import git_module
-from tests.support.network_mirror import network_mirror
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
+from tests.support.network.network_mirror import network_mirror
+from tests.support.teams.monorepo import git_module
 
 pytestmark = pytest.mark.slow
 

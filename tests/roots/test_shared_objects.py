@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from tests.support.gateway import running_gateway
+from tests.support.network.gateway import running_gateway
 
 pytestmark = pytest.mark.slow
 

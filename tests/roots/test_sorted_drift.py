@@ -5,9 +5,9 @@ import os
 
 import pytest
 
-from tests.support.chat import running_chat
-from tests.support.disk import REQUIRED, App, item
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.disk import REQUIRED, App, item
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.network.chat import running_chat
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 from uuid import uuid4
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 
 def document(serial, a, b, **outputs):

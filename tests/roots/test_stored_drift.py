@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.disk import App, item
-from tests.support.scoped_plans import install_providers, is_native
-from tests.support.terraform import programs
+from tests.support.clouds.disk import App, item
+from tests.support.modules.scoped_plans import install_providers, is_native
+from tests.support.modules.terraform import programs
 
 pytestmark = pytest.mark.slow
 

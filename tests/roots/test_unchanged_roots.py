@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.disk import App, item
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.disk import App, item
+from tests.support.modules.scoped_plans import install_providers
 
 # Because of its clock, no receipt lets -changed skip this root.
 IDLE = """

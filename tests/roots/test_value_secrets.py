@@ -4,8 +4,10 @@ import json
 
 import pytest
 
-from tests.support.monorepo import git_module
-from tests.support.reviewed_values import (
+from tests.support.modules.scoped_plans import install_providers
+from tests.support.modules.terraform import programs
+from tests.support.teams.monorepo import git_module
+from tests.support.teams.reviewed_values import (
     APPLY,
     PLACEHOLDERS,
     PLAN,
@@ -15,8 +17,6 @@ from tests.support.reviewed_values import (
     review,
     summary,
 )
-from tests.support.scoped_plans import install_providers
-from tests.support.terraform import programs
 
 
 @pytest.mark.costly

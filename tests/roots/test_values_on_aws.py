@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.cloud import provider_block, running_cloud
-from tests.support.scoped_plans import install_providers
+from tests.support.clouds.cloud import provider_block, running_cloud
+from tests.support.modules.scoped_plans import install_providers
 
 pytestmark = pytest.mark.costly
 

@@ -5,11 +5,11 @@ import subprocess
 
 import pytest
 
-from pyengine._workflows.notices import Callout, RoutineNotice, as_warning
-from pyengine._workflows.planning.reporting.change_records import ChangeRecord
-from pyengine._workflows.planning.reporting.summary import code
-from pyengine._workflows.roots.outcome import RootOutcome, Status
-from pyengine._workflows.roots.reviewing.report import as_markdown
+from pyengine.client.notices import Callout, RoutineNotice, as_warning
+from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.summary import code
+from pyengine.client.roots.outcome import RootOutcome, Status
+from pyengine.client.roots.reviewing.report import as_markdown
 
 COMMIT = "git add -A; git -c user.name=t -c user.email=t@example.com commit -qm"
 

@@ -3,10 +3,10 @@
 import psycopg
 import pytest
 
-from tests.support.documents import state
-from tests.support.masked_readers import rows
-from tests.support.old_states import block
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import state
+from tests.support.states.masked_readers import rows
+from tests.support.states.old_states import block
 
 RULES = [{"from_port": port, "cidr_blocks": [f"net{port}"]} for port in (443, 5432)]
 

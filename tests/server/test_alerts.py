@@ -9,12 +9,12 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.support.documents import resource, state
-from tests.support.own_postgresql import own_postgresql
-from tests.support.placing import run_kld
-from tests.support.service import running_server, serving
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.own_postgresql import own_postgresql
+from tests.support.servers.placing import run_kld
+from tests.support.servers.service import running_server, serving
+from tests.support.servers.writing import put
+from tests.support.states.documents import resource, state
 
 ALERTS = Path(__file__).parents[2] / "deploy/monitoring/alerts.yml"
 _AT_ONCE = "import server.monitor; server.monitor._FIRST_SECONDS = 0; server.monitor._MINUTE = 0.1"

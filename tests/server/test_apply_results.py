@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 UNREVIEWED = Path(__file__).parents[2] / "sql/queries/unreviewed_applies.sql"
 

@@ -9,8 +9,12 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.documents import (
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.routes import routes
+from tests.support.servers.service import Backend, Server, running_server
+from tests.support.states.documents import (
     ENCRYPTED,
     encoded,
     instance,
@@ -18,10 +22,6 @@ from tests.support.documents import (
     resource,
     state,
 )
-from tests.support.guarded import Guarded
-from tests.support.routes import routes
-from tests.support.service import Backend, Server, running_server
-from tests.support.waiting import wait_for
 
 STATIC: Final = "pä:s/s@w#o%r?d \"'\\ 😀=&+"
 CHALLENGE: Final = 'Basic realm="kilolock"'

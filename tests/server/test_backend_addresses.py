@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.documents import encoded, lock_info, resource, state
+from tests.support.states.documents import encoded, lock_info, resource, state
 
 EMPTY_MD5 = {"Content-MD5": "1B2M2Y8AsgTpgAmY7PhCfg=="}
 

@@ -12,11 +12,11 @@ import psycopg
 import pytest
 
 from server.commands import main
-from tests.support.clusters import VERSIONS, Cluster, Database, shared_cluster, short_folder
-from tests.support.documents import encoded, lock_info, resource, state
-from tests.support.placing import move_environment
-from tests.support.service import Server, running_server, serving
-from tests.support.writing import put
+from tests.support.servers.clusters import VERSIONS, Cluster, Database, shared_cluster, short_folder
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import Server, running_server, serving
+from tests.support.servers.writing import put
+from tests.support.states.documents import encoded, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -9,10 +9,10 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.documents import encoded, instance, lock_info, resource, state
-from tests.support.equality import canonical
-from tests.support.service import Backend, Server, running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Backend, Server, running_server
+from tests.support.states.documents import encoded, instance, lock_info, resource, state
+from tests.support.states.equality import canonical
 
 FIRST = encoded(state(1, resource("a")))
 SECOND = encoded(state(2, resource("a", instance({"id": "b"}))))

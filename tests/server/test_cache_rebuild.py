@@ -7,14 +7,14 @@ from itertools import pairwise
 import pytest
 
 from pyengine import db
-from pyengine.places import Places
+from pyengine.store.places import Places
 from server import cache
 from tests.bench.server_setup import WITHOUT_BACKGROUND_WORK
-from tests.support.documents import resource, state
-from tests.support.measuring import fill_cache
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.estates.measuring import fill_cache
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import resource, state
 
 # A fill that always has more to do, and records its times.
 _ENDLESS_BACKLOG = """

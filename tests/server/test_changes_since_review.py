@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
 A, B = "terraform_data.a", "terraform_data.b"
 

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.placing import move_environment, run_kld
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, output, remote_state, resource, state
 
 VPC = resource("vpc", module="module.network")
 CLASH = {"output": "vpc", "slice": "network", "owner": "rest"}

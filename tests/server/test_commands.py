@@ -17,10 +17,10 @@ import pytest
 
 from pyengine import install
 from server.commands import kld, main
-from tests.support.clusters import Cluster, Database, short_folder
-from tests.support.documents import encoded, state
-from tests.support.service import running_server, serving
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster, Database, short_folder
+from tests.support.servers.service import running_server, serving
+from tests.support.states.documents import encoded, state
 
 pytestmark = [pytest.mark.slow, pytest.mark.real_executables]
 

@@ -2,8 +2,15 @@
 
 import pytest
 
-from tests.support.documents import OTHER_LINEAGE, instance, lock_info, output, resource, state
-from tests.support.engine import ask, begin, delta
+from tests.support.servers.engine import ask, begin, delta
+from tests.support.states.documents import (
+    OTHER_LINEAGE,
+    instance,
+    lock_info,
+    output,
+    resource,
+    state,
+)
 
 A, B, C, G = (f"terraform_data.{name}" for name in "abcg")
 CHECKS = [{"object_kind": "resource", "config_addr": A, "status": "pass"}]

@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.service import Backend
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import Backend
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 CLIENTS = 6
 ROUNDS = 5

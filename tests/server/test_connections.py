@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from server.connections import MOST_CONNECTIONS
-from tests.support.service import Server
+from tests.support.servers.service import Server
 
 
 def _connect(server: Server, text: str) -> socket.socket:

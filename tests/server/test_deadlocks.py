@@ -2,8 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from tests.support.documents import resource, state
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.states.documents import resource, state
 
 _IS_BLOCKING = "select from pg_stat_activity where %(pid)s = any (pg_blocking_pids(pid))"
 _IS_BLOCKED = "select where pg_blocking_pids(%(pid)s) <> '{}'"

@@ -6,10 +6,10 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, Json, instance, lock_info, resource, state
-from tests.support.engine import ask, begin, delta
-from tests.support.equality import canonical
-from tests.support.service import Backend, Server
+from tests.support.servers.engine import ask, begin, delta
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import ENCRYPTED, Json, instance, lock_info, resource, state
+from tests.support.states.equality import canonical
 
 A, B, C, G = (f"terraform_data.{name}" for name in "abcg")
 ONE = {"value": 1, "type": "number"}

@@ -13,11 +13,11 @@ import pytest
 
 from pyengine.embedded import EmbeddedServer
 from server.commands import main
-from tests.support.clusters import Cluster, Database, short_folder
-from tests.support.documents import encoded, state
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster, Database, short_folder
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import encoded, state
 
 pytestmark = pytest.mark.slow
 

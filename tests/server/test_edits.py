@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.engine import ask, begin, delta
+from tests.support.servers.engine import ask, begin, delta
+from tests.support.states.documents import instance, output, remote_state, resource, state
 
 pytestmark = pytest.mark.slow
 

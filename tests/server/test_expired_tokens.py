@@ -9,10 +9,10 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
-from tests.support.engine import PREFIX, ask, begin, delta
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.engine import PREFIX, ask, begin, delta
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
 A, B = "terraform_data.a", "terraform_data.b"
 MINE = lock_info("mine")

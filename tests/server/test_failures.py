@@ -5,7 +5,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
 SECRET = "a secret in a message\0"
 CHECKS = [

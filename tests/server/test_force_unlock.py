@@ -5,9 +5,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import lock_info, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info, resource, state
 
 PLAN = "OperationTypePlan"
 

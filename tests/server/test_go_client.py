@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.engine import PREFIX
+from tests.support.servers.engine import PREFIX
+from tests.support.states.documents import resource, state
 
 
 def send(backend, path, body):

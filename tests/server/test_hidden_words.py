@@ -6,13 +6,13 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.support.documents import output, state
-from tests.support.findings import Team, aws
-from tests.support.old_states import block
-from tests.support.placing import move_environment
-from tests.support.readers import pages, query_results
-from tests.support.service import running_server
-from tests.support.writing import put
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import output, state
+from tests.support.states.findings import Team, aws
+from tests.support.states.old_states import block
+from tests.support.states.readers import pages, query_results
 
 MASK, NEW_MASK = "(sensitive value)", "(new sensitive value)"
 OLD, NEW = "k7Qx9Lm2Vb8Rt4Zp6Hn3", "p2Wd7Yc4Ks9Fj3Gu8Ea5"

@@ -5,13 +5,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import ENCRYPTED, instance, resource, state, without_schema
-from tests.support.guarded import Guarded
-from tests.support.measuring import settle
-from tests.support.placing import move_environment, run_kld
-from tests.support.service import Server, running_server
-from tests.support.writing import put
+from tests.support.estates.measuring import settle
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.service import Server, running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, resource, state, without_schema
 
 NOTICE = (
     "results may be incomplete: queries cannot fully see {};"

@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
+from tests.support.states.documents import instance, lock_info, resource, state
 
 BLOCK = "box.all"
 A, B = f'{BLOCK}["a"]', f'{BLOCK}["b"]'

@@ -4,8 +4,8 @@ import random
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.engine import begin, delta
+from tests.support.servers.engine import begin, delta
+from tests.support.states.documents import instance, lock_info, resource, state
 
 
 def thing(module, name, value):

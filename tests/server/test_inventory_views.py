@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.documents import output, remote_state, resource, state
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import output, remote_state, resource, state
 
 V1, V2 = ({"source": "acme/vpc/aws", "version": version} for version in ("1.0.0", "2.0.0"))
 

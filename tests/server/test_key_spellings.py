@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from pyengine._workflows.planning.concurrency.changes import describe_object
-from tests.support.documents import instance, resource, state
+from pyengine.client.planning.concurrency.changes import describe_object
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.variant
 

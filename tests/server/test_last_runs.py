@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.applied_state import COMMIT, MERGE, A, B, State
+from tests.support.states.applied_state import COMMIT, MERGE, A, B, State
 
 
 @pytest.fixture

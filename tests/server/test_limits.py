@@ -7,10 +7,10 @@ from http.client import HTTPResponse
 
 import pytest
 
-from tests.support.client import start
-from tests.support.documents import instance, resource, state
-from tests.support.readers import marks, pages, query_results
-from tests.support.service import running_server
+from tests.support.processes.client import start
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.readers import marks, pages, query_results
 
 pytestmark = pytest.mark.slow
 

@@ -9,9 +9,9 @@ from contextlib import contextmanager
 import pytest
 
 from server import peers
-from tests.support.daemons import require
-from tests.support.documents import resource, state
-from tests.support.service import serving
+from tests.support.servers.daemons import require
+from tests.support.servers.service import serving
+from tests.support.states.documents import resource, state
 
 GUEST, OTHER_GUEST = 54321, 54322
 OPEN = ("/healthz", "/readyz", "/metrics", "/versionz", "/v1/version")

@@ -14,7 +14,8 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from tests.support.documents import (
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import (
     LINEAGE,
     OTHER_LINEAGE,
     Json,
@@ -23,7 +24,6 @@ from tests.support.documents import (
     resource,
     state,
 )
-from tests.support.service import Backend, Server
 
 pytestmark = pytest.mark.variant
 

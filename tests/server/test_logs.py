@@ -8,10 +8,10 @@ from typing import Final
 import pytest
 
 from server.auth import COOKIE
-from tests.support.clusters import Cluster
-from tests.support.documents import BUILTIN, encoded, instance, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import Server, running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import BUILTIN, encoded, instance, resource, state
 
 pytestmark = pytest.mark.slow
 

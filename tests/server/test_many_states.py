@@ -7,12 +7,12 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.many_states import name, remote_state
-from tests.support.measuring import settle
-from tests.support.readers import marks
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.estates.many_states import name, remote_state
+from tests.support.estates.measuring import settle
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.applied_state import A, State
+from tests.support.states.applied_state import A, State
 
 UNKNOWN = {"(unknown)": True}
 

@@ -10,11 +10,11 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import lock_info, resource, state
-from tests.support.refreshing import Refreshing, thing, widget
-from tests.support.service import Backend, running_server
-from tests.support.writing import put
+from tests.support.clouds.refreshing import Refreshing, thing, widget
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.service import Backend, running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import lock_info, resource, state
 
 DEPLOY = Path(__file__).parents[2] / "deploy" / "monitoring"
 _ID = "X-Request-Id"

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.documents import state, without_schema
-from tests.support.old_states import block
-from tests.support.service import Server, running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import state, without_schema
+from tests.support.states.old_states import block
 
 SERVER = {
     "id": "i-1",

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.named_secrets import (
+from tests.support.states.named_secrets import (
     ARN,
     HARMLESS,
     MASK,
@@ -14,7 +14,7 @@ from tests.support.named_secrets import (
     document,
     planted,
 )
-from tests.support.readers import pages, query_results
+from tests.support.states.readers import pages, query_results
 
 NEW_MASK = "(new sensitive value)"
 

@@ -5,8 +5,8 @@ from urllib.parse import quote, urlsplit
 
 import pytest
 
-from tests.support.documents import Json, encoded, lock_info, resource, state
-from tests.support.service import Server
+from tests.support.servers.service import Server
+from tests.support.states.documents import Json, encoded, lock_info, resource, state
 
 NAMES = [
     "d/ot.s",

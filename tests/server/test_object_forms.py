@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.engine import begin, delta
-from tests.support.object_forms import CASES, edited
+from tests.support.servers.engine import begin, delta
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.object_forms import CASES, edited
 
 A = "terraform_data.a"
 

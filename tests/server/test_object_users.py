@@ -7,9 +7,9 @@ import pytest
 from click.testing import CliRunner
 
 from server.commands import kld
-from tests.support.documents import instance, resource, state
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
 
 NEAR, FAR = (str(uuid.uuid5(uuid.NAMESPACE_URL, name)) for name in ("near", "far"))
 _REPORT_TIMEOUT = """

@@ -5,7 +5,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import (
+from tests.support.states.documents import (
     ENCRYPTED,
     OTHER_LINEAGE,
     instance,

@@ -10,10 +10,10 @@ from hypothesis import HealthCheck, Phase, given, settings
 from hypothesis import strategies as st
 
 from server.api.openapi import describe
-from tests.support.documents import resource, state
-from tests.support.routes import routes
-from tests.support.service import Server, running_server
-from tests.support.strategies import texts
+from tests.support.servers.routes import routes
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import resource, state
+from tests.support.states.strategies import texts
 
 REQUESTS = int(os.environ.get("KL_TEST_REQUESTS", "50"))  # for each operation
 OUTPUTS = {"o": {"value": 1.5, "type": "number"}}

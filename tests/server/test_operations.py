@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.engine import ask, begin
-from tests.support.service import Backend, Server
+from tests.support.servers.engine import ask, begin
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 CASES = Path(__file__).parents[1] / "cases"
 T = "terraform_data"

@@ -14,10 +14,10 @@ from pyengine import db, install
 from pyengine.errors import KilolockError
 from server import commands
 from server.auth import COOKIE
-from tests.support.daemons import all_sessions_busy, pgbouncer, running_postgres
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.service import serving
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.daemons import all_sessions_busy, pgbouncer, running_postgres
+from tests.support.servers.service import serving
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.real_executables  # signals, and variables that libraries read at start
 

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import encoded, state
-from tests.support.output_types import CASES
+from tests.support.states.documents import encoded, state
+from tests.support.states.output_types import CASES
 
 
 @pytest.mark.parametrize(("body", "is_readable"), CASES, ids=json.dumps)

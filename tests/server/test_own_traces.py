@@ -6,8 +6,8 @@ import json
 
 import pytest
 
-from tests.support.documents import output, resource, state
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import output, resource, state
 
 MASK = "(sensitive value)"
 # Under this name a random-looking word shows, unless a secret is found in it.

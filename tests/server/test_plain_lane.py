@@ -4,7 +4,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from tests.support.documents import (
+from tests.support.servers.service import Backend
+from tests.support.states.documents import (
     LINEAGE,
     OTHER_LINEAGE,
     Json,
@@ -14,8 +15,7 @@ from tests.support.documents import (
     resource,
     state,
 )
-from tests.support.equality import canonical
-from tests.support.service import Backend
+from tests.support.states.equality import canonical
 
 A = lock_info("11111111-2222-3333-4444-555555555555")
 B = lock_info("66666666-7777-8888-9999-000000000000", Who="bob@laptop")

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 UNKNOWN, MASK = "(known after apply)", "(sensitive value)"
 

@@ -7,9 +7,9 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.engine import PREFIX, Run, ask, begin, block, delta, node
-from tests.support.service import Backend
+from tests.support.servers.engine import PREFIX, Run, ask, begin, block, delta, node
+from tests.support.servers.service import Backend
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 PRIMARY = "module.database.aws_db_instance.primary"
 GROUP = "module.database.aws_db_parameter_group.primary"

@@ -4,8 +4,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.engine import PREFIX, Run, ask, begin, block, delta
+from tests.support.servers.engine import PREFIX, Run, ask, begin, block, delta
+from tests.support.states.documents import instance, lock_info, resource, state
 
 A, B = "terraform_data.a", "terraform_data.b"
 CHANGED = resource("a", instance({"id": "changed"}))

@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.engine import ask, begin, block, delta
-from tests.support.sliced_state import SlicedState
+from tests.support.servers.engine import ask, begin, block, delta
+from tests.support.states.sliced_state import SlicedState
 
 OWN, NEW = "module.net.terraform_data.base", "module.net.terraform_data.new"
 FOREIGN, UNOWNED = "module.app.terraform_data.base", "terraform_data.new"

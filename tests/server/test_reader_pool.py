@@ -9,10 +9,10 @@ import psycopg
 import pytest
 
 from server.readers import SESSIONS
-from tests.support.documents import lock_info, resource, state
-from tests.support.replicas import following
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.replicas import following
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info, resource, state
 
 _BLOCKED = """
     select count(*) from pg_stat_activity

@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import BUILTIN, Json, encoded, instance, resource, state
-from tests.support.equality import canonical
-from tests.support.service import Backend
+from tests.support.servers.service import Backend
+from tests.support.states.documents import BUILTIN, Json, encoded, instance, resource, state
+from tests.support.states.equality import canonical
 
 
 def _with(**top: Any) -> Json:  # noqa: ANN401 - any member

@@ -6,11 +6,19 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, Json, encoded, instance, lock_info, resource, state
-from tests.support.engine import begin, delta
-from tests.support.refreshing import Refreshing, thing, widget
-from tests.support.service import Backend
-from tests.support.writing import put
+from tests.support.clouds.refreshing import Refreshing, thing, widget
+from tests.support.servers.engine import begin, delta
+from tests.support.servers.service import Backend
+from tests.support.servers.writing import put
+from tests.support.states.documents import (
+    ENCRYPTED,
+    Json,
+    encoded,
+    instance,
+    lock_info,
+    resource,
+    state,
+)
 
 SECRET = 'p4ss"<w\\rd>&\né😀'
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.documents import state
+from tests.support.states.documents import state
 
 MASK, NEW_MASK, UNKNOWN = "(sensitive value)", "(new sensitive value)", "(known after apply)"
 OLD, NEW, OTHER = "k7Qx9Lm2Vb8Rt4Zp6Hn3", "p2Wd7Yc4Ks9Fj3Gu8Ea5", "z5Bn8Tq3Xv6Cm1Lr9Sd4"

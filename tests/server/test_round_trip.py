@@ -3,9 +3,9 @@
 import pytest
 from hypothesis import HealthCheck, given, settings
 
-from tests.support.equality import canonical, objects
-from tests.support.service import Server
-from tests.support.strategies import histories
+from tests.support.servers.service import Server
+from tests.support.states.equality import canonical, objects
+from tests.support.states.strategies import histories
 
 pytestmark = pytest.mark.variant
 

@@ -6,12 +6,13 @@ import sys
 
 import pytest
 
-from pyengine import db, statefile, states
-from pyengine.places import Places
-from tests.support.documents import encoded, instance, output, resource, state
-from tests.support.equality import canonical
-from tests.support.readers import marks
-from tests.support.writing import put
+from pyengine import db, statefile
+from pyengine.store import states
+from pyengine.store.places import Places
+from tests.support.servers.writing import put
+from tests.support.states.documents import encoded, instance, output, resource, state
+from tests.support.states.equality import canonical
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.variant
 

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from psycopg.rows import dict_row
 
-from tests.support.applied_state import A, B, State
+from tests.support.states.applied_state import A, B, State
 
 QUERY = Path(__file__).parents[2] / "sql/queries/applied_branches.sql"
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, Json, instance, resource, state
-from tests.support.engine import ask, block, node
-from tests.support.service import Backend, Server
+from tests.support.servers.engine import ask, block, node
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import ENCRYPTED, Json, instance, resource, state
 
 CASES = Path(__file__).parents[1] / "cases"
 

@@ -14,7 +14,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import (
+from tests.support.servers.engine import begin, delta
+from tests.support.servers.service import running_server
+from tests.support.states.documents import (
     ENCRYPTED,
     instance,
     lock_info,
@@ -23,9 +25,7 @@ from tests.support.documents import (
     resource,
     state,
 )
-from tests.support.engine import begin, delta
-from tests.support.readers import marks, pages, query_results
-from tests.support.service import running_server
+from tests.support.states.readers import marks, pages, query_results
 
 pytestmark = pytest.mark.slow
 

@@ -13,11 +13,11 @@ from click.testing import CliRunner
 
 from server.auth import COOKIE
 from server.commands import kld
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.replicas import following
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.replicas import following
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, Json, instance, lock_info, resource, state
-from tests.support.service import Backend
+from tests.support.servers.service import Backend
+from tests.support.states.documents import ENCRYPTED, Json, instance, lock_info, resource, state
 
 A, B = lock_info("a"), lock_info("b", Who="bob@laptop")
 NETWORK = resource("vpc", module="module.network")

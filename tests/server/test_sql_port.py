@@ -7,7 +7,7 @@ import psycopg
 import pytest
 
 from server.sql_port import open_sql_port
-from tests.support.clusters import Database
+from tests.support.servers.clusters import Database
 
 PASSWORD = "correct horse, ü"
 

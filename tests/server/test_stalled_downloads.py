@@ -3,7 +3,7 @@
 import httpx
 import pytest
 
-from tests.support.service import serving
+from tests.support.servers.service import serving
 
 LARGE = "select repeat('x', 100000) from generate_series(1, 300)"
 

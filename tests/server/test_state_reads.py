@@ -4,8 +4,8 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.many_states import remote_state
+from tests.support.estates.many_states import remote_state
+from tests.support.states.documents import instance, resource, state
 
 NET, OTHER = "data.terraform_remote_state.network", "data.terraform_remote_state.other"
 

@@ -8,10 +8,10 @@ import httpx
 import pytest
 
 from server.commands import main
-from tests.support.certificates import self_signed
-from tests.support.clusters import Cluster
-from tests.support.service import serving
-from tests.support.waiting import wait_for
+from tests.support.network.certificates import self_signed
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import serving
 
 
 def _accepts(trust: ssl.SSLContext, url: str) -> bool:

@@ -5,13 +5,10 @@ from decimal import Decimal
 import psycopg
 import pytest
 
-from tests.support import real_aws
-from tests.support.documents import state
-from tests.support.masked_readers import MASK, rows
-from tests.support.old_states import block, old_state
-from tests.support.placing import run_kld
-from tests.support.service import running_server
-from tests.support.typed_views import (
+from tests.support.estates import real_aws
+from tests.support.servers.placing import run_kld
+from tests.support.servers.service import running_server
+from tests.support.servers.typed_views import (
     ACME,
     attributes,
     columns_of,
@@ -19,6 +16,9 @@ from tests.support.typed_views import (
     import_schemas,
     renew,
 )
+from tests.support.states.documents import state
+from tests.support.states.masked_readers import MASK, rows
+from tests.support.states.old_states import block, old_state
 
 FIELDS = attributes(mode="string", port="number")
 BOX = attributes(

@@ -4,8 +4,15 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import LINEAGE, OTHER_LINEAGE, instance, lock_info, resource, state
-from tests.support.plans import begin_apply, create_plan
+from tests.support.servers.plans import begin_apply, create_plan
+from tests.support.states.documents import (
+    LINEAGE,
+    OTHER_LINEAGE,
+    instance,
+    lock_info,
+    resource,
+    state,
+)
 
 A, B = "terraform_data.a", "terraform_data.b"
 NEW_A = resource("a", instance({"id": "new"}))

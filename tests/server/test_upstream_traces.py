@@ -5,7 +5,7 @@ import hashlib
 
 import pytest
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 MASK = "(sensitive value)"
 # Under this name a random-looking word shows, unless a secret is found in it.

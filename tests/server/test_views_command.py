@@ -8,18 +8,18 @@ import pytest
 
 from pyengine import install
 from pyengine.install import tree
-from pyengine.install._generate_catalog import RELEASES
+from pyengine.install.generate_catalog import RELEASES
 from server.commands import main
-from tests.support.clusters import running_cluster
-from tests.support.documents import state
-from tests.support.masked_readers import rows
-from tests.support.old_states import block
-from tests.support.pages import PAGES
-from tests.support.placing import move_environment, run_kld
-from tests.support.replicas import following
-from tests.support.service import running_server
-from tests.support.typed_views import ACME, attributes, columns_of, import_schemas, renew
-from tests.support.writing import put
+from tests.support.project.pages import PAGES
+from tests.support.servers.clusters import running_cluster
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.replicas import following
+from tests.support.servers.service import running_server
+from tests.support.servers.typed_views import ACME, attributes, columns_of, import_schemas, renew
+from tests.support.servers.writing import put
+from tests.support.states.documents import state
+from tests.support.states.masked_readers import rows
+from tests.support.states.old_states import block
 
 pytestmark = pytest.mark.slow
 

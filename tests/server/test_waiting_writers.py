@@ -11,14 +11,14 @@ from click.testing import CliRunner
 
 from server import commands
 from server.app import WAITING_SESSIONS
-from tests.support.documents import lock_info, resource, state
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.states.documents import lock_info, resource, state
 
 WRITERS = 24  # more than the pool has sessions
 PER_STATE = 2  # the other writers of a state wait in the server
 # On a busy machine, a burst of writers can wait longer for a session than the usual 2 seconds.
-_PATIENT = "import pyengine.places; pyengine.places._TIMEOUT_SECONDS = 60"
+_PATIENT = "import pyengine.store.places; pyengine.store.places._TIMEOUT_SECONDS = 60"
 _WAITING = """
     select a.pid, a.xact_start from pg_stat_activity as a
     where a.datname = %(name)s and a.wait_event_type = 'Lock'

@@ -19,9 +19,9 @@ from hypothesis.stateful import (
     run_state_machine_as_test,
 )
 
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.engine import PREFIX, Run, begin, delta
-from tests.support.service import Backend, Server
+from tests.support.servers.engine import PREFIX, Run, begin, delta
+from tests.support.servers.service import Backend, Server
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

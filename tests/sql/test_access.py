@@ -7,10 +7,10 @@ from contextlib import suppress
 import psycopg
 import pytest
 
-from tests.support.callers import act, new_environment, new_token, refused, value
-from tests.support.clusters import Cluster, Connection, Database
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.writing import put
+from tests.support.servers.callers import act, new_environment, new_token, refused, value
+from tests.support.servers.clusters import Cluster, Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 MARK = "mk7q"
 LIMITED = "kl_test_limited"

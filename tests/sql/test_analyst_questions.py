@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.dated_estate import NOW, STRANGER, DatedState, upload, versions
-from tests.support.documents import Json
-from tests.support.measuring import settle
-from tests.support.questions import HALF_A_YEAR_AGO, NETWORK, QUESTIONS, SERVER_ID
-from tests.support.service import running_server
+from tests.support.estates.dated_estate import NOW, STRANGER, DatedState, upload, versions
+from tests.support.estates.measuring import settle
+from tests.support.estates.questions import HALF_A_YEAR_AGO, NETWORK, QUESTIONS, SERVER_ID
+from tests.support.servers.service import running_server
+from tests.support.states.documents import Json
 
 pytestmark = pytest.mark.slow
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.old_states import shown
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.old_states import shown
 
 MASK = "(sensitive value)"
 SECRETS = [

@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.servers.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 SHOP, WIKI, NAMESAKE = 't.role["shop"]', 't.role["wiki"]', 't.role["role"]'
 ROLES = {

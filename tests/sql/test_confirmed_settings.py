@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.engine import begin, delta
+from tests.support.servers.engine import begin, delta
+from tests.support.states.documents import instance, resource, state
 
 MARK = {"address": "provider::t:0", "digest": "settings", "reads": ["t.api value"]}
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 GRANT, REPO, TEAM = 't.grant["g"]', 't.repo["a"]', 'module.team["x"]'
 EDGES = [

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import remote_state, state
-from tests.support.references import fill, make, rows
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import remote_state, state
+from tests.support.states.references import fill, make, rows
 
 
 def group(no, name="a", uses=None, needs=()):

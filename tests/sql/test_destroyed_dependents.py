@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.placing import move_environment, outage, run_kld
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment, outage, run_kld
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
 
 
 def _object(name, *dependencies, module=None):

@@ -5,9 +5,9 @@ from collections import defaultdict
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.layers import layered
-from tests.support.writing import put
+from tests.support.estates.layers import layered
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 pytestmark = pytest.mark.variant
 

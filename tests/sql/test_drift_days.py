@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.findings import ANYWHERE, Team, aws, port
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 
 class Company:

@@ -6,7 +6,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.findings import ANYWHERE, Team, aws, port
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 SSH = f"ingress + tcp 22 {ANYWHERE}"
 ADMIN = "arn:aws:iam::aws:policy/AdministratorAccess"

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
 
 ADDRESS = 'module.app["a.b"].x_group.web[0]'
 BEFORE = {"id": "g", "size": 1, "size_max": 5, "tags": {"team": "x"}, "disk": [{"gb": 1, "io": 1}]}

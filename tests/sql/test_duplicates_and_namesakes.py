@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.documents import state
-from tests.support.references import make
+from tests.support.states.documents import state
+from tests.support.states.references import make
 
 MASK = "(sensitive value)"
 

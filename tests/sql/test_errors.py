@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 from pyengine.errors import CODES
-from tests.support.clusters import Connection
+from tests.support.servers.clusters import Connection
 
 PROTOCOL = Path(__file__).parents[2] / "docs/reference/http-api.md"
 

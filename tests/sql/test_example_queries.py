@@ -8,13 +8,13 @@ from typing import Any
 import pytest
 from psycopg.rows import dict_row
 
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.large import document
-from tests.support.measuring import settle
-from tests.support.placing import move_environment, run_kld
-from tests.support.readers import marks
-from tests.support.writing import put
+from tests.support.estates.large import document
+from tests.support.estates.measuring import settle
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.placing import move_environment, run_kld
+from tests.support.servers.writing import put
+from tests.support.states.documents import Json, instance, lock_info, resource, state
+from tests.support.states.readers import marks
 
 QUERIES = {path.stem: path for path in Path(__file__).parents[2].glob("sql/queries/*.sql")}
 AWS = 'provider["registry.terraform.io/hashicorp/aws"]'

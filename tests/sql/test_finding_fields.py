@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.findings import Team, aws
+from tests.support.states.findings import Team, aws
 
 A = "x_thing.a"
 FIELDS = [

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.findings import Team, aws
+from tests.support.states.documents import lock_info
+from tests.support.states.findings import Team, aws
 
 A, B = "x_thing.a", "x_thing.b"
 UNKNOWN = {"(unknown)": True}

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from pyengine._statements.words import COLUMNS
+from pyengine.queries.user_sql.words import COLUMNS
 
 pytestmark = pytest.mark.variant
 

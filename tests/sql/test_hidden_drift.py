@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.findings import AWS, Team, aws
+from tests.support.states.findings import AWS, Team, aws
 
 THING = "x_thing.a"
 UNKNOWN = {"(unknown)": True}

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.generated_secrets import GENERATED, TOKENS, document, is_shown, plant
-from tests.support.masked_readers import rows
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.generated_secrets import GENERATED, TOKENS, document, is_shown, plant
+from tests.support.states.masked_readers import rows
 
 
 @pytest.mark.parametrize(

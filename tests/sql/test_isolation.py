@@ -3,8 +3,8 @@
 import psycopg
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import resource, state
 
 WRITES = (
     """kl.lock_state('s', '{"ID": "late"}')""",

@@ -5,11 +5,11 @@ import asyncio
 import psycopg
 import pytest
 
-from pyengine._statements import avoid_rescans
-from tests.support.documents import state
-from tests.support.measuring import fill_cache, settle
-from tests.support.typed_views import ACME, attributes, import_schemas, renew
-from tests.support.writing import put
+from pyengine.queries.user_sql import avoid_rescans
+from tests.support.estates.measuring import fill_cache, settle
+from tests.support.servers.typed_views import ACME, attributes, import_schemas, renew
+from tests.support.servers.writing import put
+from tests.support.states.documents import state
 
 STATES, PER_STATE = 10, 20
 OBJECTS = STATES * PER_STATE  # of each type

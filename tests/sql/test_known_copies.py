@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.findings import Team
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.findings import Team
 
 MASK = "(sensitive value)"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"

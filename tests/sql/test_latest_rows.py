@@ -8,8 +8,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.findings import ANYWHERE, AWS, Team, aws, port
+from tests.support.states.documents import lock_info
+from tests.support.states.findings import ANYWHERE, AWS, Team, aws, port
 
 pytestmark = pytest.mark.slow
 

@@ -5,9 +5,9 @@ import json
 import psycopg
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.readers import marks
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

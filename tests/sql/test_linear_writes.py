@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.measuring import Writer, large_body, request
-from tests.support.readers import marks
-from tests.support.service import running_server
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.estates.measuring import Writer, large_body, request
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, output, remote_state, resource, state
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

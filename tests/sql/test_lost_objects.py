@@ -4,8 +4,8 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.findings import Team
+from tests.support.states.documents import instance, lock_info, resource, state
+from tests.support.states.findings import Team
 
 PROVIDER = 'provider["registry.terraform.io/acme/widget"]'
 LOST = "widget_thing.lost"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.findings import Team, aws
+from tests.support.states.findings import Team, aws
 
 GROUP = "acme_group.admins"
 

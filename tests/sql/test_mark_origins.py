@@ -8,13 +8,20 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.documents import instance, lock_info, output, remote_state, resource, state
-from tests.support.masked_readers import SECRET, app, db, masked, rows
-from tests.support.readers import marks
-from tests.support.service import running_server
-from tests.support.together import write_together
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.service import running_server
+from tests.support.servers.together import write_together
+from tests.support.servers.writing import put
+from tests.support.states.documents import (
+    instance,
+    lock_info,
+    output,
+    remote_state,
+    resource,
+    state,
+)
+from tests.support.states.masked_readers import SECRET, app, db, masked, rows
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

@@ -5,9 +5,9 @@ import json
 import psycopg
 import pytest
 
-from tests.support.documents import output
-from tests.support.masked_readers import SECRET, app, db, masked, rows
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import output
+from tests.support.states.masked_readers import SECRET, app, db, masked, rows
 
 pytestmark = pytest.mark.slow
 

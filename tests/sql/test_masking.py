@@ -8,9 +8,9 @@ from typing import Any
 import psycopg
 import pytest
 
-from tests.support.clusters import Cluster, Connection, Database
-from tests.support.documents import ENCRYPTED, Json, instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Cluster, Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, Json, instance, resource, state
 
 SECRET = "yak"
 MASK = "(sensitive value)"

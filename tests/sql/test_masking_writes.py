@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 
 from pyengine.install import tree
-from tests.support.documents import instance, resource, state
-from tests.support.readers import marks
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.readers import marks
 
 SECRET = "made-up-Sunshine-78"
 MASK = "(sensitive value)"

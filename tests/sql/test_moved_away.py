@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.documents import resource, state
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.variant
 

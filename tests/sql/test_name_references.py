@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.references import GROUP, VPC, fill, make, references, rows, users
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.references import GROUP, VPC, fill, make, references, rows, users
 
 BUCKET = make("aws_s3_bucket", id="shop", bucket="shop")
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.plans import call, create_plan
+from tests.support.servers.plans import call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 GRANT, READ, UNREAD = 't.grant["g"]', 't.repo["read"]', 't.repo["unread"]'
 EDGES = [{"reader": "t.grant", "dependency": "t.repo", "keys": {GRANT: [READ]}}]

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.servers.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 GRANT, KEPT, DOOMED, TEAM = 't.grant["g"]', 't.repo["kept"]', 't.repo["doomed"]', 't.team["x"]'
 REPO = {"name": "website", "privacy": "closed"}

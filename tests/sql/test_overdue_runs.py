@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from tests.support.documents import lock_info, resource, state
+from tests.support.states.documents import lock_info, resource, state
 
 pytestmark = pytest.mark.variant
 

@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.documents import Json, instance, lock_info, resource, state
-from tests.support.service import Server
+from tests.support.servers.service import Server
+from tests.support.states.documents import Json, instance, lock_info, resource, state
 
 KEYED = 'module.m["a"]'
 

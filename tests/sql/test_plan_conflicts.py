@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 SERVER = {"state_name": "app", "address": "aws_instance.a"}
 MANAGES = SERVER | {"used_address": "aws_subnet.a", "relation": "manages"}

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import Json, instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import Json, instance, resource, state
 
 HUB = "terraform_data.hub"
 ONE = 'module.app["r0"].terraform_data.n0[1]'

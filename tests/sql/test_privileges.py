@@ -3,7 +3,7 @@
 import psycopg
 import pytest
 
-from tests.support.clusters import Connection, Database
+from tests.support.servers.clusters import Connection, Database
 
 _RIGHTS = """
     select r.rolname, n.nspname, c.relname, p.privilege

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 PHRASE = [[{"type": "get_attr", "value": "phrase"}]]
 

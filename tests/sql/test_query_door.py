@@ -11,12 +11,12 @@ from typing import Any, TypeVar
 import psycopg
 import pytest
 
-from pyengine._query_file import Answer
 from pyengine.errors import KilolockError
-from pyengine.query import Limits, QueryDoor
-from tests.support.clusters import Cluster, Database
-from tests.support.documents import instance, resource, state
-from tests.support.writing import put
+from pyengine.queries.query import Limits, QueryDoor
+from pyengine.queries.query_file import Answer
+from tests.support.servers.clusters import Cluster, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 T = TypeVar("T")
 

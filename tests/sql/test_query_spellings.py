@@ -9,11 +9,11 @@ import pytest
 from pglast import ast
 from pglast.stream import RawStream
 
-from pyengine import _statements
-from pyengine._statements.parsing import read_statement
-from pyengine._statements.tree import walk
-from tests.support.service import running_server
-from tests.support.verdicts import AMI, RIGHT, SHOP, WARNED, WRONG, add_states
+from pyengine.queries import user_sql
+from pyengine.queries.user_sql.parsing import read_statement
+from pyengine.queries.user_sql.tree import walk
+from tests.support.servers.service import running_server
+from tests.support.servers.verdicts import AMI, RIGHT, SHOP, WARNED, WRONG, add_states
 
 # Each has the rows and columns of the view. The last four give its columns other names on the way.
 SPELLINGS = [
@@ -51,10 +51,10 @@ def fails(server):
     async def judge(conn, sql):
         async with conn.transaction(force_rollback=True):
             statement = await read_statement(conn, sql)
-            with _statements.collecting_warnings(conn) as omissions:
-                await _statements.name_queried_states(conn, statement)
+            with user_sql.collecting_warnings(conn) as omissions:
+                await user_sql.name_queried_states(conn, statement)
                 await conn.execute(sql.encode())
-            warnings, is_incomplete = await _statements.judge_result(conn, sql, statement)
+            warnings, is_incomplete = await user_sql.judge_result(conn, sql, statement)
         assert not [warning for warning in warnings if warning.startswith("could not check")], sql
         return is_incomplete or bool(omissions)
 

@@ -9,9 +9,9 @@ import psycopg
 import pytest
 from psycopg.rows import dict_row
 
-from tests.support.clusters import Cluster, Connection, Database
-from tests.support.documents import Json, instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Cluster, Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import Json, instance, resource, state
 
 CASES = Path(__file__).parents[1] / "cases"
 

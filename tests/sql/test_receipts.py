@@ -5,8 +5,8 @@ import json
 import psycopg
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 RECEIPTS = [
     {"address": "t.a", "digest": "own", "reads": ["t.a "]},

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.readers import marks
-from tests.support.references import UUID, VPC, fill, make, references, rows, users
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
+from tests.support.states.readers import marks
+from tests.support.states.references import UUID, VPC, fill, make, references, rows, users
 
 pytestmark = pytest.mark.slow
 

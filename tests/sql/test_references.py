@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.documents import remote_state, state
-from tests.support.references import GROUP, UUID, VPC, make, references, rows, users
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import remote_state, state
+from tests.support.states.references import GROUP, UUID, VPC, make, references, rows, users
 
 pytestmark = pytest.mark.slow
 

@@ -4,7 +4,7 @@ from uuid import uuid4
 
 import pytest
 
-from tests.support.documents import instance, resource, state
+from tests.support.states.documents import instance, resource, state
 
 BLOCK = {"address": "t.a", "digest": "block", "reads": ["t.a "]}
 ROOT = {"address": "root::4", "digest": "root", "reads": []}

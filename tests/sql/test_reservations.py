@@ -7,9 +7,9 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from tests.support.clusters import Cluster, Connection, Database
-from tests.support.documents import Json, lock_info, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Cluster, Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import Json, lock_info, resource, state
 
 
 @pytest.fixture(scope="module")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pyengine._workflows.conflicts.excerpts import Excerpt
-from tests.support.documents import state
+from pyengine.client.conflicts.excerpts import Excerpt
+from tests.support.states.documents import state
 
 GROUP = "arn:aws:elasticloadbalancing:eu-west-1:123456789012:targetgroup/api/1"
 ROLE = "arn:aws:iam::{}:role/api"

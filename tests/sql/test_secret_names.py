@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from pyengine._secret_names import secrecy
-from tests.support.documents import instance, output, resource, state
-from tests.support.masked_readers import rows
-from tests.support.old_states import block, old_state, shown
-from tests.support.readers import marks
-from tests.support.writing import put
+from pyengine.facts.secret_names import secrecy
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, output, resource, state
+from tests.support.states.masked_readers import rows
+from tests.support.states.old_states import block, old_state, shown
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.support.findings import ANYWHERE, Team, aws, port
+from tests.support.states.findings import ANYWHERE, Team, aws, port
 
 TYPE = "google_container_node_pool"  # kl.tolerated_fields has its node_count and its version
 A, B = f"{TYPE}.a", f"{TYPE}.b"

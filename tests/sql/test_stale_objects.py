@@ -7,11 +7,11 @@ from itertools import permutations
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.measuring import fill_cache
-from tests.support.placing import move_environment
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.estates.measuring import fill_cache
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.placing import move_environment
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
 
 MASK = "(sensitive value)"
 SOURCE = "registry.terraform.io/acme/acme"

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import ENCRYPTED, instance, lock_info, resource, state
-from tests.support.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.servers.plans import apply_is_stale, begin_apply, call, create_plan
+from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
 OLD_TEXT, NEW_TEXT = {"t.a": "old hash"}, {"t.a": "new hash"}
 

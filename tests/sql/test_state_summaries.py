@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.support.callers import act
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.readers import marks
-from tests.support.references import fill, make, rows
-from tests.support.writing import put
+from tests.support.servers.callers import act
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
+from tests.support.states.readers import marks
+from tests.support.states.references import fill, make, rows
 
 ACCOUNT, OTHER_ACCOUNT = "111122223333", "444455556666"
 BUCKET = make("aws_s3_bucket", id="treetop", bucket="treetop")

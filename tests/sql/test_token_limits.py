@@ -6,9 +6,9 @@ from uuid import uuid4
 import psycopg
 import pytest
 
-from tests.support.callers import act, new_environment, new_token, refused, value
-from tests.support.documents import LINEAGE, lock_info, resource, state
-from tests.support.writing import put
+from tests.support.servers.callers import act, new_environment, new_token, refused, value
+from tests.support.servers.writing import put
+from tests.support.states.documents import LINEAGE, lock_info, resource, state
 
 READ_AND_WRITE = ("state:read", "state:write")
 

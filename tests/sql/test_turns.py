@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.plans import call, create_plan
+from tests.support.servers.plans import call, create_plan
+from tests.support.states.documents import instance, lock_info, resource, state
 
 VAULT = 'provider["registry.terraform.io/hashicorp/vault"]'
 MEMBERS = "vault_group_member"

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.readers import marks
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.readers import marks
 
 VPC = "vpc-0a1b2c3d4e5f60718"
 GROUP = "/subscriptions/5b8e2a1c-7a0e-4c1d-9a55-1d2f3b4c5d6e/resourceGroups"

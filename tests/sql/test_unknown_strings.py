@@ -5,10 +5,10 @@ import json
 import psycopg
 import pytest
 
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.masked_readers import MASK, SECRET, rows
-from tests.support.old_states import block, old_state, shown
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, output, remote_state, resource, state
+from tests.support.states.masked_readers import MASK, SECRET, rows
+from tests.support.states.old_states import block, old_state, shown
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from pyengine.codec.schema import Attribute, NestedBlock, SchemaBlock
-from pyengine.refresh._servers import leaves_server_to_environment
-from tests.support.findings import AWS, Team, aws
+from pyengine.refresh.servers import leaves_server_to_environment
+from tests.support.states.findings import AWS, Team, aws
 
 MOUNT = aws("x_mount.m", accessor="kv_0a1b2c3d")
 

@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.support.documents import lock_info
-from tests.support.masked_readers import MASK, SECRET, rows
-from tests.support.old_states import block, old_state, shown
-from tests.support.writing import put
+from tests.support.servers.writing import put
+from tests.support.states.documents import lock_info
+from tests.support.states.masked_readers import MASK, SECRET, rows
+from tests.support.states.old_states import block, old_state, shown
 
 pytestmark = pytest.mark.slow
 

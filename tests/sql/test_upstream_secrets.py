@@ -5,11 +5,11 @@ from itertools import permutations
 
 import pytest
 
-from tests.support.documents import instance, output, remote_state, resource, state
-from tests.support.readers import marks, query_results
-from tests.support.together import write_together
-from tests.support.waiting import wait_for
-from tests.support.writing import put
+from tests.support.processes.waiting import wait_for
+from tests.support.servers.together import write_together
+from tests.support.servers.writing import put
+from tests.support.states.documents import instance, output, remote_state, resource, state
+from tests.support.states.readers import marks, query_results
 
 pytestmark = pytest.mark.slow
 

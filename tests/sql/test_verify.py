@@ -4,9 +4,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.support.clusters import Cluster, Connection, Database
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Cluster, Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
 
 _OBJECT = "the content does not match its digest"
 _OLD = "where address = 'terraform_data.a' and closed_no = 2"

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.support.histories import queue
-from tests.support.placing import move_environment
-from tests.support.refreshed_histories import RefreshedHistory
-from tests.support.service import running_server
+from tests.support.servers.placing import move_environment
+from tests.support.servers.service import running_server
+from tests.support.states.histories import queue
+from tests.support.states.refreshed_histories import RefreshedHistory
 
 _PROBLEMS = "select version_no, problem from kl.verify_state('s') order by 1"
 _REPEAT = "the refresh is wrongly marked as having found nothing"

@@ -4,9 +4,9 @@ from typing import Any
 
 import pytest
 
-from tests.support.clusters import Connection, Database
-from tests.support.documents import BUILTIN, LINEAGE, Json, instance, resource, state
-from tests.support.writing import put
+from tests.support.servers.clusters import Connection, Database
+from tests.support.servers.writing import put
+from tests.support.states.documents import BUILTIN, LINEAGE, Json, instance, resource, state
 
 
 def _rows(conn: Connection, query: str) -> list[tuple[Any, ...]]:

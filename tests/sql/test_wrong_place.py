@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.documents import instance, resource
-from tests.support.findings import Team
+from tests.support.states.documents import instance, resource
+from tests.support.states.findings import Team
 
 PROVIDER = 'provider["registry.terraform.io/acme/widget"]'
 REFUSED = "another object of the same name for widget_thing.a.*-accept-deletions"

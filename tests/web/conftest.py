@@ -5,10 +5,10 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, BrowserContext, sync_playwright
 
-from tests.support import estate
-from tests.support.browsing import Visitor, chromium, launch
-from tests.support.clusters import Cluster
-from tests.support.service import Server, running_server
+from tests.support.estates import estate
+from tests.support.servers.browsing import Visitor, chromium, launch
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Server, running_server
 
 
 @pytest.fixture(scope="session")

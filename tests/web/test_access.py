@@ -8,9 +8,9 @@ from pathlib import Path
 import httpx
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.documents import encoded, resource, state
-from tests.support.service import Server, running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import encoded, resource, state
 
 WEB = Path(__file__).parents[2] / "server" / "web"
 COOKIE = "kilolock_token"

@@ -5,11 +5,11 @@ import uuid
 
 import pytest
 
-from tests.support.activity import apply, refresh, save, set_time
-from tests.support.browsing import Visitor
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.activity import apply, refresh, save, set_time
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
 
 pytestmark = pytest.mark.slow
 

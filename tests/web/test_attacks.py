@@ -7,9 +7,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 from playwright.sync_api import sync_playwright
 
-from tests.support import browsing
-from tests.support.documents import lock_info, state
-from tests.support.service import Backend
+from tests.support.servers import browsing
+from tests.support.servers.service import Backend
+from tests.support.states.documents import lock_info, state
 
 # Does what a page may try, and returns what it could read. A form can send the same as "no-cors".
 ATTACK = """async (address) => {

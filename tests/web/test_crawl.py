@@ -7,7 +7,7 @@ import pytest
 
 from examples.sample.recording import replay
 from server.web import _VIEWS as PAGES
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
 
 pytestmark = pytest.mark.costly
 

@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from playwright.sync_api import Error, expect
 
-from tests.support.browsing import Visitor
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, resource, state
 
 pytestmark = pytest.mark.slow
 

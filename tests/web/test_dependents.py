@@ -3,8 +3,8 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.documents import instance, remote_state, resource, state
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, remote_state, resource, state
 
 pytestmark = pytest.mark.slow
 

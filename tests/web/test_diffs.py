@@ -3,10 +3,10 @@
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.browsing import Visitor
-from tests.support.documents import instance, lock_info, resource, state
-from tests.support.readers import marks
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, lock_info, resource, state
+from tests.support.states.readers import marks
 
 pytestmark = pytest.mark.slow
 

@@ -5,8 +5,8 @@ import io
 
 import pytest
 
-from tests.support.documents import instance, resource, state
-from tests.support.service import running_server
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
 
 OBJECTS = 1201  # more than two blocks
 CSV = "/ui/inventory?format=csv"

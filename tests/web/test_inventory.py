@@ -11,12 +11,12 @@ from playwright.sync_api import Locator, Page, expect
 from psycopg.rows import namedtuple_row
 
 from server.web.view_list import ANALYST_VIEWS, VIEWS
-from tests.support.browsing import Visitor
-from tests.support.clusters import Cluster
-from tests.support.documents import ENCRYPTED, Json, encoded, instance, resource, state
-from tests.support.estate import AWS, HOSTILE
-from tests.support.guarded import Guarded
-from tests.support.service import Server, running_server
+from tests.support.estates.estate import AWS, HOSTILE
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import ENCRYPTED, Json, encoded, instance, resource, state
 
 SHOP, LAB = "111122223333", "444455556666"
 ODD_KEY = "o'dd %s {0}&=_"

@@ -8,13 +8,13 @@ import msgspec
 import pytest
 from psycopg import sql
 
-from pyengine._workflows.policies.plans import read_plan
+from pyengine.client.policies.plans import read_plan
 from server.web import _VIEWS as PAGES
-from tests.support.browsing import Visitor
-from tests.support.documents import instance, resource, state
-from tests.support.guarded import Guarded
-from tests.support.policies import change, plan
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import instance, resource, state
+from tests.support.states.policies import change, plan
 
 pytestmark = pytest.mark.slow
 

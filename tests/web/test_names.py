@@ -5,10 +5,17 @@ import uuid
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.browsing import Visitor
-from tests.support.documents import instance, lock_info, output, remote_state, resource, state
-from tests.support.guarded import Guarded
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.documents import (
+    instance,
+    lock_info,
+    output,
+    remote_state,
+    resource,
+    state,
+)
 
 pytestmark = pytest.mark.slow
 

@@ -7,9 +7,9 @@ from itertools import combinations
 
 import pytest
 
-from tests.support.clusters import Cluster
-from tests.support.documents import ENCRYPTED, instance, resource, state
-from tests.support.service import Backend, Server, running_server
+from tests.support.servers.clusters import Cluster
+from tests.support.servers.service import Backend, Server, running_server
+from tests.support.states.documents import ENCRYPTED, instance, resource, state
 
 
 @pytest.fixture(scope="module")

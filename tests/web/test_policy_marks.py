@@ -5,12 +5,12 @@ import uuid
 import pytest
 from playwright.sync_api import expect
 
-from tests.support.activity import apply, save
-from tests.support.browsing import Visitor
-from tests.support.documents import lock_info, resource, state
-from tests.support.guarded import Guarded
-from tests.support.policies import stored
-from tests.support.service import running_server
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.guarded import Guarded
+from tests.support.servers.service import running_server
+from tests.support.states.activity import apply, save
+from tests.support.states.documents import lock_info, resource, state
+from tests.support.states.policies import stored
 
 pytestmark = pytest.mark.slow
 

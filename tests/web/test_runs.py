@@ -4,8 +4,8 @@ import uuid
 
 import pytest
 
-from tests.support.documents import resource, state
-from tests.support.estate import HOSTILE
+from tests.support.estates.estate import HOSTILE
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.slow
 

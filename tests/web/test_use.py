@@ -3,10 +3,10 @@
 import pytest
 from playwright.sync_api import Browser, expect
 
-from tests.support.browsing import Visitor
-from tests.support.documents import lock_info
-from tests.support.estate import RECORDS
-from tests.support.service import Server, running_server
+from tests.support.estates.estate import RECORDS
+from tests.support.servers.browsing import Visitor
+from tests.support.servers.service import Server, running_server
+from tests.support.states.documents import lock_info
 
 pytestmark = pytest.mark.slow
 

@@ -5,9 +5,9 @@ from urllib.parse import quote
 
 import pytest
 
-from tests.support.browsing import Visitor
-from tests.support.documents import resource, state
-from tests.support.estate import HOSTILE, SECRETS
+from tests.support.estates.estate import HOSTILE, SECRETS
+from tests.support.servers.browsing import Visitor
+from tests.support.states.documents import resource, state
 
 pytestmark = pytest.mark.slow
 

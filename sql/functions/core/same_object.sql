@@ -227,7 +227,7 @@ as $$
     select p_type = any (kl_internal.types_with_constant_id());
 $$;
 
--- kl gets this list through pyengine/_catalog.py. Inlined.
+-- kl gets this list through pyengine/facts/generated.py. Inlined.
 create or replace function kl_internal.types_with_constant_id()
 returns text[]
 language sql immutable parallel safe
@@ -236,7 +236,7 @@ as $$
 $$;
 
 -- The attributes that identify an object of a plan, each as an "identifier", a part of its "name",
--- or a part of its "kind". kl sends only these, and gets the list through pyengine/_catalog.py. It
+-- or a part of its "kind". kl sends only these, and gets the list through facts/generated.py. It
 -- omits the unique IDs of AWS, Azure and Google, whose objects also have a cloud_path.
 create or replace function kl_internal.identifying_attributes()
 returns table (path text, part text)

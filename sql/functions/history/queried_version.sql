@@ -80,7 +80,7 @@ end;
 $$;
 
 -- Warn that a result leaves out a state. DETAIL lets a client combine the warnings that have the
--- same cause (pyengine/_statements/gaps.py).
+-- same cause (pyengine/queries/user_sql/gaps.py).
 create or replace function kl_internal.warn_of_omission(p_state_name text, p_cause text)
 returns void
 language plpgsql stable

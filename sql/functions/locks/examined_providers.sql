@@ -7,7 +7,7 @@
 -- does with two requests at once. The comments say what was scanned, and what was read.
 --
 -- They were also scanned for types that read the clock, a file or a server while planning, which
--- pyengine/_workflows/configuration/always_planned.py lists. So -changed may skip their blocks.
+-- pyengine/client/configuration/files/always_planned.py lists. So -changed may skip their blocks.
 --
 -- hashicorp/external and hashicorp/http need no row, because they have no resource types.
 create or replace view kl.examined_providers as

@@ -87,7 +87,7 @@ $$;
 -- Return a regular expression, in expanded syntax (?x), for the lower-case endings of one kind of
 -- name. "core" has the names that providers use for secrets, "doubtful" those that only resemble
 -- them, and "variant" the suffixes that may follow a name, such as _prod. kl needs some patterns
--- without a database, so `make docs` copies them to pyengine/_catalog.py.
+-- without a database, so `make docs` copies them to pyengine/facts/generated.py.
 create or replace function kl_internal.name_pattern(p_kind text)
 returns text
 language sql immutable parallel safe

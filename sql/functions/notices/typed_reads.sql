@@ -1,6 +1,6 @@
 -- Return p_reads (the names in a statement, see kl.query_notices) with each read of a typed view
 -- rewritten as a read of kl.inventory, so that both get the same warnings.
--- The parser, pyengine/_statements/names.py, puts a typed view into the field "sources" as
+-- The parser, pyengine/queries/user_sql/names.py, puts a typed view into the field "sources" as
 -- types.NAME. It does not know the view's columns, so the field "typed_paths" has every column that
 -- may belong to the view. This function adds each column that really shows an attribute to the
 -- field "paths", the attribute paths that kl.name_notices checks.

@@ -1,5 +1,5 @@
 -- A condition such as action = 'deleted' matches nothing, because that column has only a few fixed
--- words. Return one warning for each such word in p_reads (pyengine/_statements/words.py).
+-- words. Return one warning for each such word in p_reads (pyengine/queries/user_sql/words.py).
 create or replace function kl_internal.describe_unknown_words(p_reads jsonb)
 returns setof text
 language plpgsql stable

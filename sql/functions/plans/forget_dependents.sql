@@ -45,7 +45,7 @@ Tags: private, repeatable.';
 
 -- A reader may be in another database. So after kl.forget_dependents has checked the caller, the
 -- server calls this in all databases, and again with the new names, until there are none
--- (pyengine/calls.py). It trusts p_names, so kl.call must not offer it.
+-- (pyengine/store/calls.py). It trusts p_names, so kl.call must not offer it.
 create or replace function kl.forget_readers(p_names text[])
 returns text[]
 language plpgsql volatile security definer

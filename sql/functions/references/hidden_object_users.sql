@@ -57,7 +57,7 @@ Tags: private.';
 
 -- A token for a slice may view no state, so all other states are hidden from it. Its search has two
 -- steps, because only the state's database knows the slice, and only the main database can search
--- all databases. pyengine/calls.py takes both if a call of hidden_object_users names a slice:
+-- all databases. pyengine/store/calls.py takes both if a call of hidden_object_users names a slice:
 --
 -- 1. kl.addresses_of_slice checks the caller, and keeps the slice's own addresses.
 -- 2. kl.slice_object_users searches for these. It trusts them, so kl.call must not offer it.

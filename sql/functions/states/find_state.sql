@@ -149,7 +149,7 @@ begin
         else e.public_id = v_parts[2] and w.public_id = v_parts[1]
     end;
     if not found and kl_internal.is_sent_here() then
-        -- If the environment has just moved instead, the server notices that (pyengine/places.py).
+        -- If the environment has just moved instead, the server notices that (store/places.py).
         perform kl_internal.refuse_here(
             format(
                 'the environment of state "%s" is not in this database, and no call can combine the'

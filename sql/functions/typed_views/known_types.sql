@@ -24,7 +24,7 @@ end;
 $$;
 
 -- Convert a schema block that a refresh has cached to the format of kl_internal.known_types.
--- pyengine/_shapes.py does the same for imported schemas.
+-- pyengine/provider/shapes.py does the same for imported schemas.
 create or replace function kl_internal.types_in_block(p_block jsonb, p_attribute text default null)
 returns jsonb
 language plpgsql immutable parallel safe

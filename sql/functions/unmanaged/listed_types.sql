@@ -1,6 +1,6 @@
 -- To find unmanaged objects, the AWS provider runs "lists": each enumerates one resource type in
 -- one account and region. This file defines the listed types, how states name their objects, and
--- which objects are ignored because AWS or a controller creates them. pyengine/refresh/_aws.py has
+-- which objects are ignored because AWS or a controller creates them. pyengine/refresh/aws.py has
 -- the provider's side.
 
 -- The resource types that are searched for unmanaged objects: those that exist independently, and

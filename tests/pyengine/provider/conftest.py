@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.provider_stub.install import install_stub
-from tests.support.leftovers import nothing_left
+from tests.support.processes.leftovers import nothing_left
 
 Stub = Callable[..., Path]
 

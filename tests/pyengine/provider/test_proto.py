@@ -9,7 +9,7 @@ import pytest
 ROOT = Path(__file__).parents[3]
 
 
-@pytest.mark.parametrize("directory", ["pyengine/provider/proto", "pyengine/_workflows/terraform"])
+@pytest.mark.parametrize("directory", ["pyengine/provider/proto", "pyengine/client/terraform"])
 def test_generated_code_is_reproduced_byte_for_byte(tmp_path: Path, directory: str) -> None:
     protos = sorted(str(path.relative_to(ROOT)) for path in (ROOT / directory).glob("*.proto"))
     out = [f"--python_out={tmp_path}", f"--pyi_out={tmp_path}"]

@@ -19,8 +19,8 @@ from pyengine.provider.client import Provider
 from pyengine.provider.errors import ProviderError
 from tests.provider_stub.install import install_program
 from tests.pyengine.provider.conftest import Stub
-from tests.support.leftovers import is_alive
-from tests.support.waiting import wait_for
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
 
 
 async def first_call(program: Path) -> int:

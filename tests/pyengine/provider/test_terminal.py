@@ -8,8 +8,8 @@ from pathlib import Path
 import psutil
 import pytest
 
-from tests.support.leftovers import is_alive
-from tests.support.waiting import wait_for
+from tests.support.processes.leftovers import is_alive
+from tests.support.processes.waiting import wait_for
 
 PLUGIN = """#!/bin/sh
 read -r code </dev/tty

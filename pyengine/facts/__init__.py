@@ -1,0 +1,1 @@
+"""What Python knows of the SQL without a database. `make docs` writes generated.py."""

@@ -1,0 +1,1 @@
+"""What the HTTP and database clients of kl and kld share."""
