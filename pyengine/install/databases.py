@@ -121,15 +121,15 @@ async def transactions(targets: Sequence[Target]) -> AsyncIterator[None]:
 
 async def advise(targets: Sequence[Target]) -> str:
     """Return the next step after other sessions have blocked every attempt."""
-    blockers = [
+    sessions = [
         f"{blocker} in the database {target.name}" if target.name else blocker
         for target in targets
         for blocker in await blockers.find_blockers(target.conn, target.holders)
     ]
-    if not blockers:
+    if not sessions:
         return "Try again, or find these sessions in pg_stat_activity"
     return (
-        f"Blocked by {listed(blockers, 3)}; see pg_stat_activity. Wait, or end a session with"
+        f"Blocked by {listed(sessions, 3)}; see pg_stat_activity. Wait, or end a session with"
         " pg_terminate_backend(PROCESS), and try again"
     )
 
