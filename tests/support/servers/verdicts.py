@@ -277,7 +277,7 @@ RIGHT = [
     ),
     "select from outputs where name = 'zone' and state_name not in ('shop', 'vault')",
     (
-        "select r.* from inventory, jsonb_to_record(properties) as r (id text, ingress jsonb)"
+        "select r.id from inventory, jsonb_to_record(properties) as r (id text, ingress jsonb)"
         " where state_name in ('moved', 'opened') and type in ('aws_vpc', 'aws_security_group')"
     ),
     (
