@@ -267,6 +267,6 @@ def test_a_download_in_another_users_data_directory_is_not_run(downloads, monkey
 
 def test_make_setup_names_the_licence_of_terraform(monkeypatch, tmp_path, capsys):
     monkeypatch.setattr(prerequisites, "TERRAFORM", tmp_path / "terraform")
-    monkeypatch.setattr(prerequisites._conda_forge, "install", lambda *_: None)
+    monkeypatch.setattr(prerequisites.conda_forge, "install", lambda *_: None)
     prerequisites.get_terraform()
     assert "Business Source License" in capsys.readouterr().err

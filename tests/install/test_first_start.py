@@ -151,7 +151,7 @@ def test_a_start_finishes_what_killed_ones_have_left(machine):
         f"server.EmbeddedServer._make_cluster = {DIE}",  # after the access lists
         f"pathlib.Path.rename = {DIE}",  # after initdb
         f"server._make_database = {DIE}",
-        f"_catalog.install = {DIE}",  # in the schema's transaction
+        f"provider_catalog.install = {DIE}",  # in the schema's transaction
         "install.migrate = migrate_and_die",  # after its commit
     ]
     for death in deaths:
