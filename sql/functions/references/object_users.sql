@@ -29,12 +29,19 @@ begin
             from kl_internal.object_links(v_identifiers) as l
             where l.used_state_id = v_state_id and (p_same_state or l.state_id <> v_state_id)
                 and (p_addresses is null or l.used_address = any (p_addresses))
+        ),
+        -- Materialized, or the states would be looked up again for each link.
+        user_states as materialized (
+            select s.state_id, s.short_name
+            from kl_internal.secured_states as s
+            -- Unlike a join, this condition passes the view's security barrier, and uses the index.
+            where s.state_id = any (
+                array(select distinct user_link.state_id from links as user_link)
+            )
         )
         select l.used_address, l.relation, s.short_name, l.address, l.attribute
         from links as l
-        join kl_internal.secured_states as s on s.state_id = l.state_id
-        -- Unlike the join, this condition passes the view's security barrier, and uses the index.
-        where s.state_id = any (array(select user_link.state_id from links as user_link))
+        join user_states as s on s.state_id = l.state_id
         order by 1, 2, 3, 4, 5;
     end if;
     perform set_config('kl.local', coalesce(v_local, ''), true);
