@@ -51,15 +51,22 @@ declare
     v_shared jsonb;
     v_group  record;
 begin
-    -- One query reads both objects, because starting it takes longer than masking a small object.
     select
         (array_agg(content.compared) filter (where not side.is_new))[1] as old,
         (array_agg(content.compared) filter (where side.is_new))[1] as new,
-        min(content.type) filter (where side.is_new) as type,
-        min(content.provider) filter (where side.is_new) as provider
+        min(block.type) filter (where side.is_new) as type,
+        min(coalesce(object.provider, block.provider)) filter (where side.is_new) as provider
     into v_pair
     from (values (v_any.before_id, false), (v_any.after_id, true)) as side (id, is_new)
-    cross join lateral kl_internal.content_of(v_any.state_id, side.id) as content;
+    cross join lateral kl_internal.object_of(v_any.state_id, side.id) as object
+    cross join lateral kl_internal.block_of(v_any.state_id, object.block) as block
+    -- The pair is that of kl_internal.contents, but its masked half comes from the cache.
+    cross join lateral (
+        select jsonb_build_array(
+            kl_internal.unmasked_values(v_any.state_id, side.id),
+            kl_internal.attributes_of(v_any.state_id, side.id)
+        )
+    ) as content (compared);
     for v_group in
         select finding.argument, array_agg(finding) as findings
         from unnest(p_findings) as finding
