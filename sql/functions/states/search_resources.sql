@@ -131,7 +131,7 @@ as $$
     select
         r.state_id, r.address,
         case
-            when strpos(r.module, '[') = 0 then r.module
+            when r.module is null or strpos(r.module, '[') = 0 then r.module
             else kl_internal.path_address(kl_internal.config_path(r.module))
         end,
         r.type, r.opened_no, r.created_at, r.actor, r.path, r.resource_id, r.arn, r.author
