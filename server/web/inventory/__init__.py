@@ -44,7 +44,11 @@ _SUMMARY: Final = """
         group by 1, 2, 3
     ),
     tags as materialized (
-        select tag.key, tag.value, sum(tagged.objects) as objects
+        select
+            tag.key,
+            -- Only the values of a chosen tag are listed. Others, such as Name, can be unique.
+            case when tag.key = any (%(tag_keys)s) then tag.value end as value,
+            sum(tagged.objects) as objects
         from (select chosen.tags, count(*) as objects from chosen group by 1) as tagged
         cross join lateral jsonb_each_text(tagged.tags) as tag
         group by 1, 2
@@ -61,7 +65,7 @@ _SUMMARY: Final = """
         union all
         select 'tag.' || tags.key, tags.value, tags.objects
         from tags
-        where tags.key = any (%(tag_keys)s) and tags.value is not null
+        where tags.value is not null
     ),
     ranked as (
         select
