@@ -1,5 +1,6 @@
 """Keep PostgreSQL from reading a whole view again for each row of a join."""
 
+from collections.abc import Iterator
 from typing import Any
 
 from pyengine import db
@@ -24,9 +25,29 @@ def _rescans_view(plan: dict[str, Any]) -> bool:
         node, is_repeated = stack.pop()
         if is_repeated and node.get("Function Name") == "readable_places":  # a view's access check
             return True
+        if _locates_one_state(node):
+            continue
         is_loop = node["Node Type"] == "Nested Loop" and "Join Filter" in node
         stack += [
             (child, is_repeated or (is_loop and child["Parent Relationship"] == "Inner"))
             for child in node.get("Plans", ())
         ]
     return False
+
+
+def _locates_one_state(node: dict[str, Any]) -> bool:
+    """Return whether a node is inventory_history's subquery `agreed`, limited to one state.
+
+    It has a row for each provider configuration, so a loop over it is cheap. Without nested loops,
+    the query would read the objects of all states.
+    """
+    if not node.get("Alias", "").startswith("agreed"):
+        return False
+    scans = [each for each in _all_nodes(node) if each.get("Relation Name") == "states"]
+    return bool(scans) and all("(name = '" in scan.get("Index Cond", "") for scan in scans)
+
+
+def _all_nodes(plan: dict[str, Any]) -> Iterator[dict[str, Any]]:
+    yield plan
+    for child in plan.get("Plans", ()):
+        yield from _all_nodes(child)
