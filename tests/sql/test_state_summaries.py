@@ -85,6 +85,7 @@ def test_a_state_that_was_deleted_or_encrypted_gets_its_summary_back(database, r
     expected = shown(root)
     root.execute("select kl.reset_cache('app'), kl.delete_state('app')")
     assert settled(root) == ([], [])
+    assert rows(root, "select from kl_internal.summary_backlog") == []
     root.execute("select kl.undelete_state('app')")
     assert settled(root) == expected
 

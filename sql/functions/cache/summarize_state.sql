@@ -58,11 +58,11 @@ end;
 $$;
 
 -- The states in summary_backlog that are ready for summarize_state. A state waits until its objects
--- are cached. It also waits while it is deleted or encrypted, because the views then show none of
--- its objects, and these can return without passing through cache_backlog.
+-- are cached. A deleted or encrypted state gets an empty summary: if it stayed queued, each query
+-- would read the names of all states that were ever deleted.
 create or replace view kl_internal.summarizable_states as
 select state.id
-from kl_internal.clear_states as state
+from kl_internal.permitted_states as state
 where state.id = any (array(
     select queued.state_id from kl_internal.summary_backlog as queued
     except
@@ -95,6 +95,16 @@ begin
         select state.id from kl_internal.clear_states as state where state.id = any (v_queued);
     end if;
 end;
+$$;
+
+-- Outdate the summary of a state whose objects are visible again, because it is no longer deleted
+-- or encrypted. The empty batch takes the steps in this file's header, so the caller needs no lock.
+create or replace function kl_internal.invalidate_summary(p_state_id uuid)
+returns void
+language sql volatile
+set search_path = pg_catalog, pg_temp
+as $$
+    insert into kl_internal.cache_backlog (state_id, object_ids) values (p_state_id, '{}');
 $$;
 
 -- Delete a state's summary. The caller holds the filler's lock, and invalidates the state.

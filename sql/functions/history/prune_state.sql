@@ -280,8 +280,8 @@ as $$
 $$;
 
 -- Delete what the caches of current objects still have of p_objects, because no filler has run
--- since the write that ended them. That includes an outdated summary, which a deleted or encrypted
--- state would keep for good. The state stays queued. The caller holds the filler's lock.
+-- since the write that ended them. That includes an outdated summary. The state stays queued. The
+-- caller holds the filler's lock.
 create or replace function kl_internal.drop_stale_copies(p_state_id uuid, p_objects bigint[])
 returns void
 language plpgsql volatile

@@ -34,6 +34,7 @@ begin
         delete from kl_internal.states as s where s.id = v_empty;
     end if;
     update kl_internal.states as s set deleted_at = null where s.id = v_state.id;
+    perform kl_internal.invalidate_summary(v_state.id);
     perform kl_internal.queue_claims(v_state.id, 1);
     perform kl_internal.record_event(v_state.id, 'undelete', '{}');
     return v_state.id;
