@@ -46,6 +46,14 @@ begin
 end;
 $$;
 
+-- location_cache with the names of the states, so that a query of one state reads only its rows. The
+-- DISTINCT proves to the planner that a join finds at most one row.
+create or replace view kl_internal.cached_locations as
+select distinct on (stored.state_id, state.name, stored.provider)
+    stored.state_id, state.name as state_name, stored.provider, stored.account, stored.region
+from kl_internal.location_cache as stored
+join kl_internal.states as state on state.id = stored.state_id;
+
 -- The rows that replace those of location_cache while a state's summary is outdated. Each group has
 -- one row. The grouping proves that to the planner, which can then remove an unused join.
 create or replace view kl_internal.uncached_locations as

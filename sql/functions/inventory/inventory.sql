@@ -34,8 +34,9 @@ select
         as age_known
 from kl_internal.current_resources as object
 -- The planner removes each of these four joins if the query reads none of its columns.
-left join kl_internal.location_cache as cached
+left join kl_internal.cached_locations as cached
     on cached.state_id = object.state_id and cached.provider = object.provider
+    and cached.state_name = object.state_name  -- lets the planner push down a name filter
 left join kl_internal.uncached_locations as uncached
     on uncached.state_id = object.state_id and uncached.provider = object.provider
     and uncached.state_name = object.state_name  -- lets the planner push down a name filter
