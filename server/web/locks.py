@@ -24,22 +24,7 @@ _WRITES_OF_STATE: Final = """
         select failed.apply_id from kl.failed_applies as failed where failed.state_id = %(state_id)s
     ) as failures
 """
-# Only recent rows are counted, so that a poll costs the same beside any number of states. The start
-# of their period is in the digest, so a page that has slept through a period is reloaded, too.
-_RECENT_WRITES: Final = """
-    with period as (
-        select date_bin('10 minutes', now(), timestamptz 'epoch') - interval '10 minutes' as start
-    )
-    select
-        extract(epoch from period.start) as start,
-        (select count(*) from kl.state_versions as v where v.created_at > period.start) as versions,
-        (
-            select count(run.finished_at)
-            from kl.apply_runs as run
-            where run.started_at > period.start - interval '1 hour'
-        ) as runs
-    from period
-"""
+_LATEST_WRITES: Final = "select kl.latest_writes() as writes"
 
 
 async def show_locks(reader: Reader, arguments: Arguments) -> Page:
@@ -59,7 +44,7 @@ async def watch(reader: Reader, state: Any = None) -> dict[str, Any]:  # noqa: A
     if state:
         writes = await reader.row(_WRITES_OF_STATE, **state._asdict())
     else:
-        writes = await reader.row(_RECENT_WRITES)
+        writes = await reader.row(_LATEST_WRITES)
     writers = [(each.lock_id, each.writes) for each in holders if each.writes and not each.waits]
     digest = hashlib.sha256(repr((writers, writes)).encode()).hexdigest()[:16]
     return {"holders": holders, "digest": digest}
