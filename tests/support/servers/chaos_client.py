@@ -144,8 +144,7 @@ class Client:
         of = {"state": self.state, "actor": self.name}
         name = random.choice(ALL)
         address = f"terraform_data.{name}"
-        repair = of | {"info": {"command": "state edit"}}  # only a repair may write in every slice
-        run = of | {"apply_id": self.send("POST", f"{path}/apply-runs/begin", repair).json()["id"]}
+        run = of | {"apply_id": self.send("POST", f"{path}/apply-runs/begin", of).json()["id"]}
         self.note("hold", scope=[name])
         lease = _LEASE_SECONDS[self.kind]
         want = {
@@ -259,8 +258,10 @@ class Client:
                 name = random.choice(ALL)
                 place = {"state": self.state, "address": f"terraform_data.{name}"}
                 page = self.send("GET", "/ui/resource", **place).text
-                [numbers] = re.findall(r"(?:<pre>|<td>)\s*(\[[\d,\s]+\])", page)
-                seen = {name: json.loads(numbers)[-1]}
+                text = re.sub(r"<[^>]+>", "", page)  # each element of the list has a row
+                rows = re.findall(r"(?m)^input\.value\[(\d+)\]\n(\d+)$", text)
+                _, last = max((int(index), int(number)) for index, number in rows)
+                seen = {name: last}
         self.note("read", since=since, seen=seen)
 
 
