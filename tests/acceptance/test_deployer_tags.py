@@ -111,11 +111,9 @@ def assert_only_the_deployer_differs(team, *engineers):
         team.merge(engineer)
     printed = team.main.terraform("plan")
     assert not re.search(r"to add, \d+ to change, [1-9]|[1-9] to add", printed)
-    assert set(re.findall(r'(?m)^ +[-+~] "?(\w+)"? += ', printed)) <= {
-        "tags",
-        "tags_all",
-        "deployed_by",
-    }
+    # OpenTofu lists each write-only attribute in every update, even if it is not set.
+    changed = re.findall(r'(?m)^ +[-+~] "?(\w+)"? += (?!\(write-only attribute\))', printed)
+    assert set(changed) <= {"tags", "tags_all", "deployed_by"}
 
 
 @pytest.mark.opentofu
