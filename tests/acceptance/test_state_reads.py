@@ -280,11 +280,8 @@ def test_a_plan_says_where_it_generated_configuration(terraform, hubs):
 
 @pytest.mark.costly
 def test_a_failure_to_record_keeps_the_exit_status(terraform, hubs):
-    """A long chain of local values exceeds the recursion limit."""
-    chain = "".join(f"l{number + 1} = local.l{number}\n" for number in range(250))
-    terraform.apply(
-        source("net", f'"{hubs[0].address}"') + f"locals {{\nl0 = {REMOTE}.net\n{chain}}}"
-    )
+    terraform.apply(source("net", f'"{hubs[0].address}"') + f"locals {{ net = {REMOTE}.net }}")
+    fault = "from pyengine.client.planning.records import state_reads; state_reads._describe = None"
     for line in ("apply -auto-approve", "plan", "plan -changed"):
-        done = run(terraform, line, fault="import sys; sys.setrecursionlimit(240)")
+        done = run(terraform, line, fault=fault)
         assert "cannot tell which outputs" in done.err
