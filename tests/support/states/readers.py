@@ -34,7 +34,11 @@ _FUNCTIONS = (
     f"select t.* from ({_ADDRESSES}) as a, kl.resource_timeline(a.state_name, a.address) as t",
     "select * from kl.search_resources('id-')",
 )
-_AUTHORS = f"select t.* from ({_CURRENT}) as a, kl.value_authors(a.state_name, a.address) as t"
+# Its other columns repeat those of kl.state_versions in the row of each value.
+_AUTHORS = f"""
+    select t.address, t.deposed_key, t.attribute, t.value
+    from ({_CURRENT}) as a, kl.value_authors(a.state_name, a.address) as t
+"""
 
 
 def marks(*names: str) -> list[list[Json]]:
