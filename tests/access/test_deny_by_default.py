@@ -35,7 +35,7 @@ VIEW = {
     "locate_resources", "object_users", "unsearched_states", "list_policies",
     "incomplete_notices", "count_unmanaged", "list_unmanaged", "list_unmanaged_rules",
     "namesakes", "unmanaged_gaps", "has_hidden_readers", "hidden_object_users", "list_activity",
-    "list_policy_events", "adjacent_changes", "value_authors",
+    "list_policy_events", "adjacent_changes", "value_authors", "latest_writes",
 }  # fmt: skip
 SLICE = {
     "admit_apply", "dropped_objects", "once_configured", "forget_dependents",
