@@ -33,5 +33,6 @@ $$;
 comment on function kl.latest_writes() is
 'Return a text that changes whenever a state that the caller may see is changed, or a run ends.
 
+Poll it to know when to repeat a query. Only compare its values, because their form may change.
 Raises: KL101, KL102.
-Tags: private, report.';
+Tags: analysts, report.';
