@@ -46,8 +46,8 @@ begin
 end;
 $$;
 
--- location_cache with the names of the states, so that a query of one state reads only its rows. The
--- DISTINCT proves to the planner that a join finds at most one row.
+-- location_cache with the names of the states, so that a query of one state reads only its rows.
+-- The DISTINCT proves to the planner that a join finds at most one row.
 create or replace view kl_internal.cached_locations as
 select distinct on (stored.state_id, state.name, stored.provider)
     stored.state_id, state.name as state_name, stored.provider, stored.account, stored.region
