@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.estates.measuring import fill_cache
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
 from tests.support.states.readers import marks
@@ -9,6 +10,10 @@ from tests.support.states.readers import marks
 VPC = "vpc-0a1b2c3d4e5f60718"
 GROUP = "/subscriptions/5b8e2a1c-7a0e-4c1d-9a55-1d2f3b4c5d6e/resourceGroups"
 _TAKEN_APART = "select pg_stat_get_xact_function_calls('kl_internal.find_identifiers'::regproc)"
+_CACHED_ROWS_READ = """
+    select seq_tup_read + idx_tup_fetch from pg_stat_xact_all_tables
+    where relid = 'kl_internal.resource_cache'::regclass
+"""
 
 
 def things(*values):
@@ -73,3 +78,22 @@ def test_the_filter_cannot_confirm_a_secret(database, root, is_cached):
         for guess, rows in ((VPC, 1), ("treetop", 0)):
             analyst.execute("select set_config('kl.searched', %s, false)", [f"{{{guess}}}"])
             assert analyst.execute("select from kl.resource_identifiers").rowcount == rows
+
+
+def test_the_statistics_of_a_long_queue_cause_no_scan_of_the_cache(database, root):
+    put(database, "owner", state(1, owners("aws_vpc", VPC)))
+    put(database, "user", state(1, things(*[VPC] * 10, *range(990))))
+    fill_cache(root)
+    # A rebuild leaves such statistics until the queue is analyzed again.
+    root.execute("""
+        alter table kl_internal.cache_backlog set (autovacuum_enabled = false);
+        select kl_internal.invalidate_objects(kl.state_id('user'), '{0}')
+        from generate_series(1, 5000);
+        analyze;
+        delete from kl_internal.cache_backlog
+    """)
+    with root.transaction():
+        [before] = root.execute(_CACHED_ROWS_READ).fetchone()
+        assert len(users(root)) == 10
+        [after] = root.execute(_CACHED_ROWS_READ).fetchone()
+    assert after - before < 100
