@@ -254,3 +254,10 @@ def test_a_refresh_does_not_wait_for_another_that_indexes_claims(group, service)
         indexing.execute("select kl.begin_refresh(%s)", [other.name])
         group.refresh()
         assert group.findings() == []
+
+
+def test_the_latest_writes_expire_within_ten_minutes(team):
+    query = "select kl.latest_writes(), extract(epoch from now())"
+    [(writes, now)] = team.backend.server.rows(query)
+    period = float(writes.partition(",")[0])
+    assert 0 <= float(now) - period < 600

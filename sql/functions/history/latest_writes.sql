@@ -25,14 +25,18 @@ declare
         order by run.started_at desc
         limit v_count
     );
+    -- The period limits how long a caller can miss what these lists do not show.
+    v_period  constant text := extract(epoch from date_bin('10 minutes', now(), 'epoch'));
 begin
-    return array_to_string(v_changes || v_runs, ', ');
+    return array_to_string(v_period || v_changes || v_runs, ', ');
 end;
 $$;
 
 comment on function kl.latest_writes() is
-'Return a text that changes whenever a state that the caller may see is changed, or a run ends.
+'Return a text that changes with each write that the caller may see, and every 10 minutes.
 
-Poll it to know when to repeat a query. Only compare its values, because their form may change.
+Poll it to know when to repeat a query. Only compare its values, because their form may change. A
+deletion, a mirrored version with an old date, or the end of a long run can take until the next of
+these periods to show.
 Raises: KL101, KL102.
 Tags: analysts, report.';
