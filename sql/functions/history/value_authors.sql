@@ -239,12 +239,12 @@ begin
 end;
 $$;
 
--- The stamps of a field or an element. Inlined.
+-- The stamps of a field or an element. Two -> would copy the stamps of all its siblings. Inlined.
 create or replace function kl_internal.stamp_below(p_stamps jsonb, p_key text)
 returns jsonb
 language sql stable
 as $$
-    select coalesce(p_stamps -> 'below' -> p_key, jsonb_build_object('at', p_stamps -> 'at'));
+    select coalesce(p_stamps #> array['below', p_key], jsonb_build_object('at', p_stamps -> 'at'));
 $$;
 
 -- The scalars and empty collections inside the masked value p_value, each with its stamp.
