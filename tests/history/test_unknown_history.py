@@ -124,7 +124,8 @@ def test_an_object_after_an_encrypted_version_has_an_unknown_age(history):
     ("sql", "is_warned"),
     [
         ("select from inventory where first_seen_at > '2000-01-01'", True),
-        ("select from inventory where first_seen_at > now()", False),
+        # The end of a gap is rounded up to a second, and other tests have just left gaps.
+        ("select from inventory where first_seen_at > now() + interval '1 second'", False),
         ("select max(changed_at) from inventory", True),
         ("select min(created_at) from states", True),
         ("select count(*) from state_versions", True),
