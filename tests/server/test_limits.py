@@ -67,7 +67,6 @@ def test_every_reader_copes(server, backend, value):
     assert value("2") in backend.get().text
     assert value("2") in server.client.get(f"/v1/outputs/{backend.name}").text
     with server.database.connect("kl_query") as analyst:
-        analyst.execute("set statement_timeout = 0")  # a busy machine is several times slower
         for query, rows in query_results(analyst):
             assert len(rows) < 5_000_000, query
             assert "bytes)#" not in rows, query
