@@ -239,7 +239,8 @@ begin
 end;
 $$;
 
--- The stamps of a field or an element. Two -> would copy the stamps of all its siblings. Inlined.
+-- The stamps of a field or an element. It follows the path in one step, because reading "below"
+-- first would copy the stamps of all siblings. Inlined.
 create or replace function kl_internal.stamp_below(p_stamps jsonb, p_key text)
 returns jsonb
 language sql stable
