@@ -208,7 +208,7 @@ def _save_database(release, commit, database):
     dump = re.sub(rb"(?m)^\\(un)?restrict .*\n", b"", dump)  # older psql lacks these commands
     (RECORDS / f"{commit}.sql.xz").write_bytes(lzma.compress(dump))
     kld = release.python(
-        "from pyengine.embedded import programs;"
+        "from server.commands.backup import programs;"  # its own path differs between releases
         f" programs.find_client = lambda *_, **__: {pg_dump!r};"
         " from server.commands import main; main()"
     )
