@@ -1,4 +1,4 @@
-"""Random expressions with every function that configuration/tracing follows, and some others.
+"""Random expressions with every function that configuration/values/tracing follows, and some others.
 
 An expression has a kind, which only makes it likely to be valid:
 

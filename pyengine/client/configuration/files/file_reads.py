@@ -54,7 +54,7 @@ class File:
 
 @dataclass(frozen=True)
 class Pattern:
-    """A path as it is written (data_files.py). It also finds deleted files, and unread ones."""
+    """A path as it is written (values/data_files.py). It also finds deleted and unread files."""
 
     module: str
     text: str

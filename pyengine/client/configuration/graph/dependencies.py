@@ -88,7 +88,7 @@ class Configuration:
 
     @cached_property
     def unknown(self) -> str | None:
-        """Describe the first syntax that kl does not know (language.py), in any module."""
+        """Describe the first syntax that kl does not know (syntax/language.py), in any module."""
         for module in self.modules:
             for file in self.module(module).files:
                 for line, description in file.unknown:

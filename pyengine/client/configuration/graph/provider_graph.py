@@ -163,7 +163,8 @@ class ProviderGraph:
     def source(self, module: str, local: str) -> str:
         """Return the source address of a provider, without the default registry.
 
-        For a computed source, that is a template, which equals no address (provider_sources.py).
+        For a computed source, that is a template, which equals no address
+        (values/provider_sources.py).
         """
         if (module, local) not in self._sources:
             default = _BUILT_IN if local == "terraform" else local

@@ -62,7 +62,7 @@ class FileRead(NamedTuple):
 
     item: Node
     function: str
-    # The pattern of the path (expressions.py).
+    # The pattern of the path (syntax/expressions.py).
     pattern: str
     # If the path is computed, its expression. It is empty if kl cannot isolate that.
     expression: str = ""

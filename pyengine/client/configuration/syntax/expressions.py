@@ -1,9 +1,9 @@
 """Find the inputs in an expression's text: other items, files, the clock.
 
 kl scans each item when it reads the configuration. The inputs decide whether `-changed` may skip a
-block (fingerprints.py), and what a scoped plan needs in its reduced copy of the configuration. A
-missed input can hide a change, whereas a false one costs planning time, so the regular expressions
-prefer to match too much.
+block (files/fingerprints.py), and what a scoped plan needs in its reduced copy of the
+configuration. A missed input can hide a change, whereas a false one costs planning time, so the
+regular expressions prefer to match too much.
 """
 
 import re
@@ -123,9 +123,10 @@ def path_pattern(expression: bytes) -> str:
 def literal_paths(text: bytes, name: str) -> tuple[str, ...]:
     """Return the patterns of the constant strings in the text of the item called `name`.
 
-    Any string may name a file that a provider reads; named_files.py checks which ones do. A pattern
-    that may mean the content of a directory ends with a slash. That needs a sign that the string is
-    a path: it starts with ./, ../ or path.module, or its argument's name matches `PATH_NAME`.
+    Any string may name a file that a provider reads; values/named_files.py checks which ones do. A
+    pattern that may mean the content of a directory ends with a slash. That needs a sign that the
+    string is a path: it starts with ./, ../ or path.module, or its argument's name matches
+    `PATH_NAME`.
     """
     found: dict[str, None] = {}
     # The latest name before each sign. Both count, since a colon may belong to a conditional.

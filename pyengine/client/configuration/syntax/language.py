@@ -5,8 +5,9 @@ Anything else is a typo or newer syntax, and could change the meaning of any blo
 
 - A scoped plan falls back to the real directory, and nothing is skipped (`Configuration.unknown`).
 - A refresh lets the binary evaluate a provider block, with the unknown blocks only if it uses them.
-  provider_sources.py says which provider a block with a computed source belongs to.
-- A review names the unknown values, and binds the files that they may come from (unknown_files.py).
+  values/provider_sources.py says which provider a block with a computed source belongs to.
+- A review names the unknown values, and binds the files that they may come from
+  (files/unknown_files.py).
 """
 
 from collections.abc import Iterable, Iterator

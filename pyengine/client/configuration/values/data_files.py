@@ -1,6 +1,6 @@
 """Match the paths of data files, such as a template, YAML or a function's code.
 
-file_reads.py combines this with evaluated paths. Here, paths are only patterns, in which
+files/file_reads.py combines this with evaluated paths. Here, paths are only patterns, in which
 `ANY` stands for computed text and `MODULE` for `path.module`.
 """
 

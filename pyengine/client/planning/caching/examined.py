@@ -1,7 +1,8 @@
 """Find the resources whose provider may read the clock, a file or a server while it plans.
 
-For an examined provider (the view kl.examined_providers), always_planned.py lists the
-types that do. Any type of another provider may, unless the user vouches for it in .kl.toml.
+For an examined provider (the view kl.examined_providers), configuration/files/always_planned.py
+lists the types that do. Any type of another provider may, unless the user vouches for it in
+.kl.toml.
 """
 
 from fnmatch import fnmatchcase

@@ -1,8 +1,8 @@
 """Hash the values that a plan's changed instances read, for sql/functions/plans/changed_source.sql.
 
-configuration/tracing finds the sources, such as `acl` in cfg.yml. Two plans may read one value
-through different paths: one takes `acl`, and the other the whole file. So a plan also records the
-sources around those that it reads. They count only if the other plan reads them.
+configuration/values/tracing finds the sources, such as `acl` in cfg.yml. Two plans may read one
+value through different paths: one takes `acl`, and the other the whole file. So a plan also records
+the sources around those that it reads. They count only if the other plan reads them.
 
 A module counts as a loop that combines its calls with its blocks. A retag (concurrency/retags.py)
 reads only the default tags, and the value of an unbound tag is never read.

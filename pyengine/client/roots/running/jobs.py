@@ -4,7 +4,7 @@ A process has its own directory, environment and signal handlers, as `kl plan` h
 file, so that Terraform continues if `kl` is killed. The oldest job's output is streamed.
 
 Each process is a fork of the main process, which therefore never uses the network itself.
-client/delegate.py says why.
+connections/delegate.py says why.
 
 A cancellation may reach `kl` last: GitLab signals the newest process first, and waits for each.
 The providers and provisioners then die while `kl` has no signal yet. A root that started now would
