@@ -1,4 +1,4 @@
-"""Random expressions with every function that configuration/values/tracing follows, and some others.
+"""Random expressions with each function that configuration/values/tracing follows, and others.
 
 An expression has a kind, which only makes it likely to be valid:
 
