@@ -27,7 +27,11 @@ def chromium() -> str | None:
 
 def launch(playwright: Playwright, *options: str) -> Browser:
     """Start the browser without a window."""
-    arguments = ["--disable-gpu", *options]  # software rendering is faster than an emulated GPU
+    arguments = [
+        "--disable-gpu",  # software rendering is faster than an emulated GPU
+        "--disable-auto-reload",  # an error page would reload itself, and abort a test's navigation
+        *options,
+    ]
     try:
         return playwright.chromium.launch(executable_path=chromium(), args=arguments)
     except Error:
