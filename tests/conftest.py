@@ -15,7 +15,7 @@ from pyengine.client.invocation import Invocation
 from tests.support.processes import forking
 from tests.support.processes.prerequisites import TERRAFORM
 from tests.support.processes.skips import is_allowed, summary
-from tests.support.project.releases import FULLY_TESTED, LATEST
+from tests.support.project.releases import FULLY_TESTED
 from tests.support.servers.clusters import (
     NEWEST,
     VERSIONS,
@@ -42,8 +42,6 @@ settings.load_profile("unhurried")
 
 _VERSION_PARAMS = ("cluster", "bare_cluster", "version")
 _OLDER_VERSIONS = tuple(version for version in VERSIONS if version != NEWEST)
-# Every CI run tests installations and upgrades on each PostgreSQL.
-_ALWAYS_REPEATED = ("compatibility", "install")
 # A worker takes whole files. These take minutes, so the run would wait for them if they came last.
 _FIRST = ("test_scoped_company.py", "test_large_states.py", "test_openapi.py")
 _EXCLUDED_AS_A_WHOLE = re.compile(
@@ -88,8 +86,8 @@ def _uses_older_postgresql(item: pytest.Item) -> bool:
 
 
 def _is_always_repeated(item: pytest.Item) -> bool:
-    release = _params_of(item).get("commit", LATEST)
-    return item.path.parent.name in _ALWAYS_REPEATED and release in FULLY_TESTED
+    """Every CI run upgrades the first and the latest release on each PostgreSQL."""
+    return _params_of(item).get("commit") in FULLY_TESTED
 
 
 def _params_of(item: pytest.Item) -> dict[str, object]:

@@ -23,6 +23,10 @@ def test_main(cluster):
 @pytest.mark.parametrize("version", ["1.5.7"])
 def test_old_terraform(version):
     pass
+
+@pytest.mark.parametrize("commit", ["6c6b1b9", "1be1d32"])
+def test_upgrade(cluster, commit):
+    pass
 """
 
 
@@ -39,9 +43,13 @@ def test_make_test_uses_only_the_newest_postgresql(tmp_path):
     assert selected(tmp_path) == {f"test_main[pg{NEWEST}]"}
 
 
-def test_ci_repeats_a_main_test_and_keeps_a_test_of_an_old_terraform(tmp_path):
-    repeats = {f"test_main[pg{version}]" for version in VERSIONS}
-    assert selected(tmp_path, "-m", "not costly") == repeats | {"test_old_terraform[1.5.7]"}
+def test_ci_repeats_main_tests_and_the_longest_upgrade(tmp_path):
+    assert selected(tmp_path, "-m", "not costly") == {
+        *(f"test_main[pg{version}]" for version in VERSIONS),
+        *(f"test_upgrade[pg{version}-6c6b1b9]" for version in VERSIONS),
+        f"test_upgrade[pg{NEWEST}-1be1d32]",
+        "test_old_terraform[1.5.7]",
+    }
 
 
 def test_the_tests_for_the_newest_opentofu_exist():
