@@ -158,7 +158,7 @@ def test_kl_frees_the_lock_of_a_killed_terraform(kl: Terraform, backend: Backend
     assert kl.attempt("recover").exit_code == 1
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.real_executables
 def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:
@@ -220,7 +220,7 @@ def test_kills_at_any_moment(kl: Terraform, backend: Backend, victims: str) -> N
         assert backend.server.call("verify_state", state=backend.name) == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("outage", ["short", "long"])
 def test_the_server_is_away(newest_cluster: Cluster, folder: Folders, outage: str) -> None:
     """Terraform waits for the server, up to a point."""

@@ -119,6 +119,7 @@ def test_a_pull_request_that_renames_a_file_after_its_apply_counts_as_merged(tea
     assert not team.has('"web"')
 
 
+@pytest.mark.costly
 def test_the_job_prints_changes_of_resources_without_the_values_of_variables(team):
     team.main.commit("web.tf", "", 'variable "a" {}\nvariable "b" {}\nR "web" { input = var.a }')
     printed = apply_merged(team, 2, "-var 'a=top secret' --var=b=secret=2")
@@ -128,6 +129,7 @@ def test_the_job_prints_changes_of_resources_without_the_values_of_variables(tea
     assert not team.has('"web"')
 
 
+@pytest.mark.costly
 def test_the_job_spares_an_import_of_an_open_pull_request(team):
     pull = Pull(team, 1, "db.tf", "", 'R "db" {}')
     pull.clone.terraform("import", "terraform_data.db", "production")
@@ -152,6 +154,7 @@ def test_the_author_takes_back_a_rename_and_an_import(folder, backend):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 def test_a_drift_check_reads_every_object_and_cannot_be_applied(team):
     check = Pull(team, -1, "README.md", "", "words")
     assert 'terraform_data.repo["b"]: Refreshing state' in check.plan()

@@ -18,6 +18,7 @@ def _name(binary):
     return "-".join(Path(binary[0]).parts[-3::2])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("binary", OLD_BINARIES, ids=_name)
 def test_plan_and_apply_with_variables(tmp_path, backend, binary):
     terraform = Folders(tmp_path, binary)(backend)

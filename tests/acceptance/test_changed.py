@@ -155,7 +155,7 @@ def test_versions_and_settings_invalidate_what_they_affect(terraform):
     assert "planned 2 of 2 blocks" in run(terraform, "plan -changed").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
     editor = 'data "external" "editor" { program = ["sh", "-c", "echo >> main.tf; echo {}"] }'
     with_receipts(terraform, editor)
@@ -164,7 +164,7 @@ def test_a_file_that_changes_during_the_plan_gives_no_receipts(terraform):
     assert "a file changed during the plan" in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backend):
     with_receipts(terraform, 'R "a" {}')
     terraform("taint", "terraform_data.a")
@@ -181,7 +181,7 @@ def test_verify_drops_a_receipt_that_the_full_plan_contradicts(terraform, backen
     run(terraform, "plan -changed -verify")
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
     with_receipts(terraform, TEAM)
     colleague = folder(backend)
@@ -196,7 +196,7 @@ def test_unrelated_changes_apply_at_the_same_time(terraform, folder, backend):
     assert "No changes" in terraform("plan", "-var=a=2", "-var=b=2")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_old_checkout_destroys_nothing_unasked(terraform, folder, backend):
     with_receipts(terraform, 'R "a" { input = {{1=>2}} }\n{{=>R "new" {}}}')
     commit(terraform)
@@ -310,7 +310,7 @@ def compare_randomly(folder, service, monkeypatch, capfd):
     return compare
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.real_executables  # receipts must not depend on the hash seed
 def test_random_edits(compare_randomly):

@@ -41,9 +41,8 @@ def test_a_saved_plan_does_not_restore_revoked_access(roles):
     assert 'the planned update of postgresql_role.all["shop"] could undo that' in printed
 
 
-@pytest.mark.parametrize(
-    "line", [APPLY, pytest.param("apply -auto-approve", marks=pytest.mark.costly)]
-)
+@pytest.mark.costly
+@pytest.mark.parametrize("line", [APPLY, "apply -auto-approve"])
 def test_a_saved_plan_does_not_undo_a_script_that_repeats_a_name(roles, postgresql, line):
     postgresql.api.execute("grant pg_read_all_data to shop")
     ann, bob = roles.engineer("ann", "roles", "shop", 20), roles.team.clone("bob")
@@ -72,6 +71,7 @@ def test_the_script_of_an_independent_type_leaves_a_saved_plan_valid(roles):
     roles.team.assert_applied(ann, bob)
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_only_a_child_of_the_updated_key_makes_a_plan_stale(roles):
     # Otherwise Bob's plain Terraform would store the grants in both roles, too.
@@ -118,6 +118,7 @@ exec {real} "$@"
     return client.attempt(*line.split())
 
 
+@pytest.mark.costly
 def test_an_unattended_apply_plans_once_more(roles):
     ann = roles.engineer("ann", "roles", "shop", 20)
     done = racing(ann, roles.engineer("bob", "grants", GRANT, False), f"{SKIP} -json")
@@ -143,6 +144,7 @@ def test_the_second_plan_has_all_guards(roles, style):
     assert not roles.live()["grants"][GRANT]
 
 
+@pytest.mark.costly
 def test_another_cause_beside_a_child_ends_the_apply(roles):
     bob = roles.engineer("bob", "grants", GRANT, False)
     roles.commit(bob, "roles", "shop", 30)
@@ -191,6 +193,7 @@ R "seat" {{
 """
 
 
+@pytest.mark.costly
 def test_a_child_that_changes_its_parent_locks_both(folder, backend):
     team = Team(folder, backend, SEATS)
     ann, bob, carol = (team.clone(actor) for actor in ("ann", "bob", "carol"))

@@ -43,7 +43,7 @@ def _resize(disk, name, size):
     path.write_text(json.dumps(json.loads(path.read_text()) | {"size": size}))
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_replacement_ends_the_proof_of_its_dependents(terraform):
     child = item("child", "depends_on = [disk_item.parent]")
     disk = _confirmed(terraform, item("parent") + child + item("idle"))
@@ -54,7 +54,7 @@ def test_a_replacement_ends_the_proof_of_its_dependents(terraform):
     assert _sizes(disk).keys() == {"parent", "child", "idle"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_restored_parent_brings_back_the_blocks_that_wait_for_it(terraform):
     others = item("child", "depends_on = [disk_item.parent]") + item("idle")
     disk = _confirmed(terraform, item("parent") + others)
@@ -127,7 +127,7 @@ def test_an_unexamined_block_that_is_left_out_is_named(folder, backend, tmp_path
     assert team.has("new-dns")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_unexamined_provider_is_planned_without_a_refresh(terraform):
     disk = _confirmed(terraform, item("a") + item("b"), assumes_unchanged=False)
     assert "planned 2 of 2 blocks" in run(terraform, "plan -changed").err
@@ -142,10 +142,8 @@ def test_an_unexamined_provider_is_planned_without_a_refresh(terraform):
     assert "planned 1 of 2 blocks" in run(terraform, "plan -changed").err
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "plan", ["plan", pytest.param("plan -target=disk_item.a", marks=pytest.mark.costly)]
-)
+@pytest.mark.costly
+@pytest.mark.parametrize("plan", ["plan", "plan -target=disk_item.a"])
 def test_a_reverted_edit_undoes_the_drift_that_another_plan_has_seen(terraform, plan):
     disk = _confirmed(terraform, item("a") + item("b"))
     _resize(disk, "a", 9)

@@ -51,6 +51,7 @@ def test_a_file_outside_the_directory_of_the_path_is_noticed(estate):
     assert estate.topic("r1") == "second"
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_only_opentofu_plans_everything_for_templatestring(estate):
     rendered = 'R "rule" { input = templatestring(local.rule, { name = "a" }) }'

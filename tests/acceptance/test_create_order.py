@@ -28,7 +28,7 @@ def test_the_setting_is_stored_for_a_block_and_its_dependencies(terraform, backe
     assert "another lifecycle setting" not in run(terraform, f"plan {scope}").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("scope", SCOPES)
 def test_a_saved_plan_removes_the_setting(terraform, backend, scope):
     with_receipts(terraform, _configuration(FIRST, ""))
@@ -38,7 +38,7 @@ def test_a_saved_plan_removes_the_setting(terraform, backend, scope):
     assert _created_first(backend) == set()
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_new_block_passes_the_setting_on(terraform, backend):
     with_receipts(
         terraform, 'R "group" {}\n{{=>R "server" {\ninput = T.group.id\n' + FIRST + "\n}\n}}"

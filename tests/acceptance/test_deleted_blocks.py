@@ -35,6 +35,7 @@ def test_a_merged_block_is_deleted_and_an_open_one_stays(team):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 def test_a_saved_plan_deletes_beside_a_colleagues_new_block(team):
     team.main.commit("extra.tf", "", EXTRA)
     team.main.kl(APPLY)
@@ -49,6 +50,7 @@ def test_a_saved_plan_deletes_beside_a_colleagues_new_block(team):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 def test_a_block_that_a_colleague_has_edited_is_not_deleted(team):
     team.main.commit("extra.tf", "", EXTRA)
     team.main.kl(APPLY)
@@ -67,6 +69,7 @@ def test_a_block_that_a_colleague_has_edited_is_not_deleted(team):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("before", "is_plain", "after"),
     [
@@ -93,6 +96,7 @@ def test_a_block_that_no_commit_here_has_had_stays(team, before, is_plain, after
     assert "No changes" in ann.terraform("plan")
 
 
+@pytest.mark.costly
 def test_a_block_of_a_newer_download_of_a_module_stays(team, tmp_path_factory):
     library = tmp_path_factory.mktemp("library")
     shell(library, "git init -q; touch main.tf; commit empty")
@@ -109,6 +113,7 @@ def test_a_block_of_a_newer_download_of_a_module_stays(team, tmp_path_factory):
     team.assert_applied(bob)
 
 
+@pytest.mark.costly
 def test_a_copied_backend_address_destroys_nothing(team):
     team.main.commit("extra.tf", "", EXTRA)
     team.main.kl(APPLY)

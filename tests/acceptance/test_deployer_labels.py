@@ -16,7 +16,7 @@ from tests.support.states.documents import state
 from tests.support.teams.atlantis import apply_merged
 from tests.support.teams.branches import SKIP, Team
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 VERSIONS = f'terraform {{\nrequired_providers {{\ngoogle = {{ source = "{SOURCE}" }}\n}}\n}}\n'
 BUCKETS = """
@@ -106,7 +106,6 @@ def reported(printed):
     return re.findall(r"(?m)^  (\S+: [a-z, ]+)$", printed)
 
 
-@pytest.mark.costly
 def test_each_branch_changes_only_the_bucket_that_it_has_edited(start, project):
     team = start()
     ann = deployer(team, "ann", "classes.yml", "old-api", "new-api")
@@ -125,7 +124,6 @@ def test_each_branch_changes_only_the_bucket_that_it_has_edited(start, project):
     assert "has nothing to apply" in apply_merged(team)
 
 
-@pytest.mark.costly
 def test_a_new_bucket_waits_for_an_edit_of_another_default_label(start, project):
     team = start()
     ann = deployer(team, "ann", "main.tf", '"open"', '"closed"')
@@ -153,7 +151,6 @@ def test_the_labels_of_a_slice_neither_block_a_colleague_nor_fail_the_job(sliced
     sliced.main.kl("plan -changed -detailed-exitcode", 2)
 
 
-@pytest.mark.costly
 def test_the_job_of_a_slice_reports_only_the_unapplied_edits(sliced, project):
     main = sliced.main
     main.terraform.variables["TF_VAR_deployer"] = "job"

@@ -17,7 +17,7 @@ from tests.support.states.documents import state
 from tests.support.teams.atlantis import apply_merged
 from tests.support.teams.branches import APPLY, SKIP, Team
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 UNBOUND = 'unbound_attributes = ["tags.deployed_by"]'
 PARAMETERS = """
@@ -134,7 +134,6 @@ def test_each_branch_changes_only_the_object_that_it_has_edited(start, account):
     assert "has nothing to apply" in apply_merged(team)
 
 
-@pytest.mark.costly
 def test_a_saved_plan_outlasts_the_apply_of_another_deployer(start):
     team = start()
     ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
@@ -145,7 +144,6 @@ def test_a_saved_plan_outlasts_the_apply_of_another_deployer(start):
     assert_only_the_deployer_differs(team, ann, bob)
 
 
-@pytest.mark.costly
 def test_a_policy_that_a_retag_has_made_unknown_is_nobodys_work(start):
     team = start(more=POLICY)
     ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
@@ -156,7 +154,6 @@ def test_a_policy_that_a_retag_has_made_unknown_is_nobodys_work(start):
     assert team.has("new-banner")
 
 
-@pytest.mark.costly
 def test_the_printed_line_ends_the_stop_while_the_other_branch_is_open(start):
     team = start(settings="")
     ann = deployer(team, "ann", "values.yml", "old-api", "new-api")
@@ -169,7 +166,6 @@ def test_the_printed_line_ends_the_stop_while_the_other_branch_is_open(start):
     assert_only_the_deployer_differs(team, ann, bob)
 
 
-@pytest.mark.costly
 @pytest.mark.parametrize(
     ("edit", "tag", "value"),
     [
@@ -191,7 +187,6 @@ def test_a_new_object_waits_for_an_edit_of_the_default_tags(start, account, edit
     assert_only_the_deployer_differs(team, bob)
 
 
-@pytest.mark.costly
 def test_the_retags_of_a_slices_token_are_nobodys_work(start, account, newest_cluster):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         server.client.headers["Authorization"] = f"Bearer {Guarded(server).token('admin')}"

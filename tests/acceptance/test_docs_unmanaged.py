@@ -16,7 +16,7 @@ from tests.support.project.reader import reading
 from tests.support.states.findings import Team, aws
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_unmanaged(service, tmp_path):
     team = Team(service.backend("prod"))
     team.apply(log_group("app"), aws("aws_db_instance.main"))

@@ -83,6 +83,7 @@ def test_terraform_is_refused_before_it_changes_anything(backend, terraform):
     assert_clean(backend)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("line", ["-auto-approve", "saved", "-recursive -auto-approve"])
 @pytest.mark.usefixtures("enforced")
 def test_an_apply_that_a_violation_stops_is_a_refusal(backend, terraform, line):
@@ -97,6 +98,7 @@ def test_an_apply_that_a_violation_stops_is_a_refusal(backend, terraform, line):
     assert stopped_runs(backend) == [["private"]]
 
 
+@pytest.mark.costly
 @LANES
 @pytest.mark.usefixtures("enforced")
 def test_a_saved_plan_needs_kl(backend, terraform, scope):
@@ -119,6 +121,7 @@ def test_kl_applies_a_plan_that_terraform_has_saved(backend, terraform):
     assert_clean(backend)
 
 
+@pytest.mark.costly
 @LANES
 @pytest.mark.usefixtures("enforced")
 def test_the_lock_of_a_killed_kl_goes_to_no_terraform(backend, terraform, scope):
@@ -178,6 +181,7 @@ def test_without_a_lock_only_terraform_is_marked(backend, terraform, scope):
     assert kinds(backend) == ["bypass_policy"]
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("enforced")
 def test_work_that_changes_no_object_goes_on(backend, terraform):
     write(terraform, "private")
@@ -193,6 +197,7 @@ def test_work_that_changes_no_object_goes_on(backend, terraform):
     assert kinds(backend) == ["bypass_policy"]
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("enforced")
 def test_the_native_lane_writes_an_output_with_a_second_terraform(backend, folder):
     text = """
@@ -213,6 +218,7 @@ output "both" {{ value = T.a.input && T.b.input }}
     assert_clean(backend)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("enforced")
 def test_the_fallback_writes_an_output_with_a_second_terraform(backend, terraform):
     text = """
@@ -230,6 +236,7 @@ output "sum" { value = T.a.output + T.b.output }
     assert_clean(backend)
 
 
+@pytest.mark.costly
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not installed")
 @pytest.mark.parametrize(
     "part", ["", "plan { method = method.aes_gcm.main }"], ids=["state", "plan"]
@@ -258,6 +265,7 @@ def test_a_slice_is_enforced(backend, folder):
     assert_clean(backend)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("enforced")
 def test_many_root_modules_apply_and_destroy(backend, terraform):
     addresses = "\n".join(

@@ -9,7 +9,7 @@ import pytest
 from tests.support.modules.loops import APPLY, cache_entries, compare, count_skipped
 from tests.support.modules.scoped_plans import write_version
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 SEQUENCES = int(os.environ.get("KL_TEST_ENTRY_SEQUENCES", "100"))
 # This many sequences follow one another on one configuration, so that old results pile up.

@@ -29,7 +29,7 @@ def test_only_the_affected_plans_become_stale(terraform, backend):
     assert inputs(backend) == {"db": "old", "web": "new"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_scoped_apply_of_rest_spares_a_block_that_has_left(backend, folder):
     block = 'resource "terraform_data" "%s" { input = "%s" }\n'
     backend.post(state())

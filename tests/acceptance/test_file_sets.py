@@ -98,6 +98,7 @@ def test_a_listing_has_the_files_that_terraform_finds(terraform):
             assert ours == theirs, (directory, pattern)
 
 
+@pytest.mark.costly
 def test_only_the_listed_templates_can_cause_the_fallback(folder, backend):
     text = """
 R "user" {

@@ -9,7 +9,7 @@ from tests.support.modules.scoped_plans import is_native, kl
 from tests.support.processes.waiting import wait_for
 from tests.support.teams.branches import APPLY, Team
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 # With `disk`, Helm waits until the claim is bound, which only the test can do.
 CHART = """

@@ -136,6 +136,7 @@ def test_an_apply_keeps_the_siblings_that_it_has_not_seen(terraform):
     _assert_applied(terraform)
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_an_apply_keeps_the_module_instances_that_it_has_not_seen(terraform):
     _edit(terraform, SITES % ("local.sites", ""))

@@ -68,6 +68,7 @@ def test_a_sibling_applies_meanwhile(folder, backend, text, locked):
     assert team.has("bob-b")
 
 
+@pytest.mark.costly
 def test_a_siblings_change_leaves_a_saved_plan_valid_but_the_same_keys_does_not(folder, backend):
     team = Team(folder, backend, RECORDS)
     alice, bob = two_edits(team)
@@ -104,6 +105,7 @@ def test_the_same_key_waits(folder, backend, flags):
     assert not team.has("bob-")
 
 
+@pytest.mark.costly
 def test_a_keyed_target_locks_its_instance(folder, backend):
     team = Team(folder, backend, RECORDS)
     alice, bob = two_edits(team)

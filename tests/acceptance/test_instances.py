@@ -77,6 +77,7 @@ def test_an_apply_reads_its_own_key_and_the_one_that_was_written_before(estate):
     assert [estate.topic(key) for key in ("r1", "r2", "r9")] == ["new", "new", "by hand"]
 
 
+@pytest.mark.costly
 def test_a_keyed_module_is_planned_by_instance_with_its_dependencies(estate):
     estate.create(MODULES)
     estate.edit(r1="new")

@@ -29,6 +29,7 @@ def versions(backend):
     return backend.rows("select address, version from kl.module_calls where state_name = %(name)s")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("scope", ["", "-changed"])
 def test_only_an_empty_plan_records(terraform, backend, use, scope):
     use("v1")
@@ -42,6 +43,7 @@ def test_only_an_empty_plan_records(terraform, backend, use, scope):
     assert versions(backend) == [("module.web", "v1")]
 
 
+@pytest.mark.costly
 def test_a_scoped_apply_records_the_modules_of_its_scope(terraform, backend, use):
     use("v1")
     run(terraform, "apply -target=T.a -auto-approve")
@@ -63,6 +65,7 @@ def test_a_plan_file_has_its_own_modules(terraform, backend, use):
     assert versions(backend) == [("module.web", "v1")]
 
 
+@pytest.mark.costly
 def test_an_apply_records_providers_and_the_repository(terraform, backend):
     install_providers(terraform, "random")
     terraform.write('resource "random_pet" "a" {}')

@@ -27,6 +27,7 @@ def test_a_targeted_change_is_stored(folder, backend):
     assert "No changes" in terraform("plan")
 
 
+@pytest.mark.costly
 def test_a_revert_is_found_and_can_be_skipped(folder, backend):
     team = Team(folder, backend, f'{BLOCK}-- keys.json --\n{{"first": 1}}\n')
     alice, bob = team.clone("alice"), team.clone("bob")

@@ -134,6 +134,7 @@ def save(team, actor, edit):
     return engineer
 
 
+@pytest.mark.costly
 def test_two_new_entries_both_apply(folder, backend):
     team = Team(folder, backend, MEMBERS % TEAM_ID)
     edit = "echo 1 >teams/{0}; echo {0} >members/{0}"

@@ -97,6 +97,7 @@ always_plan = ["null_resource"]
         assert LOCKED in bob.kl(APPLY, 1)
 
 
+@pytest.mark.costly
 def test_a_probe_shows_that_a_block_without_a_cached_result_is_unedited(folder, backend):
     team = team_with(folder, backend, 'file(trim("database.txt", " "))')
     team.main.commit("database.txt", "size-1", "size-2")

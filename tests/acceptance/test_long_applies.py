@@ -101,6 +101,7 @@ def test_an_edit_is_never_left_out(team, edit):
     assert not team.has("bob-web")
 
 
+@pytest.mark.costly
 def test_a_precaution_never_causes_the_fallback(terraform, backend):
     install_providers(terraform, "tls")
     with_receipts(

@@ -61,6 +61,7 @@ def test_an_environment_that_is_newer_than_the_backup(newest_cluster, main, away
             assert len(server.call("list_states")) == 1
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("kind", ["workspace", "environment"])
 def test_a_namesake_is_in_the_way(newest_cluster, main, away, kind):
     if kind == "environment":

@@ -58,12 +58,13 @@ def _without_reads(terraform, directory):
     return replace(terraform, program=(str(wrapper),))
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("edited", "left"),
     [
         pytest.param(KEYS % "kept new", ["kept", "new"], id="another key"),
-        pytest.param(KEYS % "kept", ["kept"], id="no key", marks=pytest.mark.costly),
-        pytest.param("", [], id="no block", marks=pytest.mark.costly),
+        pytest.param(KEYS % "kept", ["kept"], id="no key"),
+        pytest.param("", [], id="no block"),
     ],
 )
 def test_a_deleted_object_is_no_witness_of_the_account(terraform, tmp_path, edited, left):

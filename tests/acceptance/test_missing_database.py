@@ -113,7 +113,7 @@ def test_lists_are_refused_until_a_database_is_connected_again(two):
     assert two.near.post(state(2, lineage="near")).is_success
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_commands_for_all_states_cover_both_databases(two):
     outcomes = two.server.call("lock_all_manually", reason="why")
     assert [row["name"] for row in outcomes] == ["near", two.far.name]
@@ -125,6 +125,7 @@ def test_commands_for_all_states_cover_both_databases(two):
     assert [row["name"] for row in two.server.call("list_deleted_states")] == [two.far.name]
 
 
+@pytest.mark.costly
 def test_a_permanent_refusal_is_no_outage(two):
     moves = [{"from": "terraform_data.a", "to": "terraform_data.b"}]
     for response in (
@@ -136,6 +137,7 @@ def test_a_permanent_refusal_is_no_outage(two):
         assert "no call can combine the states of two" in response.json()["message"]
 
 
+@pytest.mark.costly
 def test_an_outage_stops_only_unattended_applies_that_destroy(two, folder):
     terraform = folder(two.server.backend("app"))
     terraform.apply('resource "terraform_data" "a" {}\noutput "o" { value = 1 }')
@@ -172,7 +174,7 @@ def test_a_recursive_apply_goes_on_during_an_outage(two, folder):
         assert "a database cannot be reached" in done.out + done.err
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_the_search_for_a_slice_reports_an_outage(two):
     two.near.slice("part", "terraform_data.a")
     arguments = {"state": "near", "addresses": ["terraform_data.a"], "slice": "part"}
@@ -182,7 +184,7 @@ def test_the_search_for_a_slice_reports_an_outage(two):
     assert row["relation"] == "unknown"
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_migration_brings_no_state_of_the_other_database(two):
     lock = lock_info("switch", "migration destination state")
     for source, target in ((two.near, two.far), (two.far, two.near)):
@@ -249,6 +251,7 @@ def test_commands_for_one_state_work_during_an_outage(two, folder):
     assert {words: done.err for words, done in results.items() if done.exit_code} == {}
 
 
+@pytest.mark.costly
 def test_a_policy_check_and_a_deletion_say_what_they_could_not_see(two, folder):
     terraform = folder(two.near)
     terraform.write("select state_name, address from inventory where false", "none.sql")

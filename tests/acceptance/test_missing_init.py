@@ -51,6 +51,7 @@ def test_the_first_command_initializes(checkout):
     assert RUNNING not in run(checkout, "plan -detailed-exitcode").err
 
 
+@pytest.mark.costly
 def test_every_command_that_runs_terraform_initializes(checkout):
     done = run(checkout, "plan -json -out=saved")
     assert all(map(json.loads, done.out.splitlines()))
@@ -59,6 +60,7 @@ def test_every_command_that_runs_terraform_initializes(checkout):
         assert RUNNING in run(checkout, line).err, line
 
 
+@pytest.mark.costly
 def test_a_pull_brings_a_module_and_a_provider(checkout):
     install_providers(checkout, "null")
     run(checkout, "apply -auto-approve")
@@ -70,6 +72,7 @@ def test_a_pull_brings_a_module_and_a_provider(checkout):
     assert RUNNING in run(checkout, "plan -detailed-exitcode").err
 
 
+@pytest.mark.costly
 def test_a_pull_changes_the_source_of_a_module(checkout, tmp_path_factory):
     library = tmp_path_factory.mktemp("library")
     shell(library, "git init -q; touch main.tf; commit empty; git tag v1.0.2")

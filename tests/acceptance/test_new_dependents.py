@@ -29,6 +29,7 @@ def test_a_new_dependent_makes_the_plan_stale(terraform, folder, backend, text):
     assert backend.versions() == versions
 
 
+@pytest.mark.costly
 def test_an_edit_of_a_known_dependent_does_not(terraform, folder, backend):
     with_receipts(terraform, DATABASE)
     run(terraform, "plan -target=T.db -allow-incomplete -out=saved")

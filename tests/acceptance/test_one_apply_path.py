@@ -45,7 +45,7 @@ def test_a_plain_apply_applies_the_plan_that_it_has_made(terraform, backend):
     assert inputs(backend) == {"a": 1, "b": 1}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_modes_and_flags_of_terraform(terraform, backend):
     applied(terraform, TWO)
@@ -157,7 +157,7 @@ def test_reverting_drift_needs_no_version(terraform, backend):
     assert statuses(backend) == ["committed"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("scope", [[], ["-f", "main.tf"]], ids=["plain", "scoped"])
 def test_a_token_that_expires_ends_its_run(newest_cluster, folder, scope):
     waits = 'provisioner "local-exec" { command = "touch started; cat go" }'

@@ -177,6 +177,7 @@ def test_an_update_waits_for_a_new_object_that_has_its_old_value(folder, backend
     wait_for_the_merge(team, ann, bob)
 
 
+@pytest.mark.costly
 def test_the_printed_command_takes_back_an_abandoned_pull_request(folder, backend):
     team, ann, bob = open_both(folder, backend, NEW_BUCKET, PRIVATE)
     ann.kl(SKIP)

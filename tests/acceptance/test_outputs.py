@@ -33,7 +33,7 @@ output "secret" {
 """
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_outputs_look_the_same(
     backend: Backend, terraform: Terraform, capfdbinary: pytest.CaptureFixture[bytes]
 ) -> None:
@@ -65,7 +65,7 @@ def test_outputs_over_http(backend: Backend, terraform: Terraform) -> None:
     assert (older.status_code, older.json()["error"]) == (400, "invalid_request")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_terraform_agrees_on_which_outputs_are_readable(folder: Folders) -> None:
     terraform = folder()
     for body, is_readable in CASES:

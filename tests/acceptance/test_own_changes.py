@@ -32,6 +32,7 @@ def with_guest(folder, backend, text=SEATS, providers=()):
     return team, alice
 
 
+@pytest.mark.costly
 def test_a_squash_beside_another_edit_needs_no_plan_of_the_base(folder, backend):
     team, alice = with_guest(folder, backend)
     team.main.commit("seats.yml", "old-ann", "new-ann")
@@ -113,6 +114,7 @@ old-code
     assert "may be this branch's own" in bob.kl(SKIP, 1)
 
 
+@pytest.mark.costly
 def test_a_plan_of_only_reverts_is_empty_on_a_branch(folder, backend):
     text = 'variable "suffix" { default = "" }' + SEATS.replace(
         "each.value", "[each.value, var.suffix]"
@@ -178,6 +180,7 @@ def test_only_an_inherited_removal_without_a_commit_is_left_out(folder, backend)
     assert not team.has('"guest"')
 
 
+@pytest.mark.costly
 def test_git_that_refuses_the_checkout_is_named(folder, backend):
     team, _ = with_guest(folder, backend)
     bob = team.clone("bob")
@@ -312,6 +315,7 @@ def test_a_plan_that_skips_reverts_vouches_only_for_the_other_objects(folder, ba
     assert team.has("carol-ann")
 
 
+@pytest.mark.costly
 def test_the_first_scoped_apply_of_a_team_leaves_out_reverts(folder, backend):
     team = Team(folder, backend, SEATS, caches_results=False)
     alice, bob = team.clone("alice"), team.clone("bob")
@@ -323,6 +327,7 @@ def test_the_first_scoped_apply_of_a_team_leaves_out_reverts(folder, backend):
     team.assert_applied(alice, bob)
 
 
+@pytest.mark.costly
 def test_a_file_is_compared_with_branches_outside_its_scope(folder, backend):
     text = 'locals { acl = "public" }\nR "bucket" { input = local.acl }'
     team = Team(folder, backend, text)

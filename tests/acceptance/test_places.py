@@ -132,6 +132,7 @@ def test_terraform_goes_on(
         assert server.call("verify_state", state="s") == []
 
 
+@pytest.mark.costly
 def test_the_keys_of_reviews_move_too(newest_cluster, other_cluster):
     with (
         newest_cluster.clone() as main,
@@ -148,6 +149,7 @@ def test_the_keys_of_reviews_move_too(newest_cluster, other_cluster):
         assert keys() == before
 
 
+@pytest.mark.costly
 def test_unmanaged_objects_survive_a_move_and_a_backup(newest_cluster, other_cluster, tmp_path):
     def everything(database):
         with database.connect("kl_query") as conn:
@@ -214,6 +216,7 @@ def test_a_move_stops_nobody_who_writes(newest_cluster: Cluster, other_cluster: 
         assert (_versions(main), _versions(away)) == (3, 0)
 
 
+@pytest.mark.costly
 def test_a_write_that_misses_the_move_back_is_refused(
     newest_cluster: Cluster, other_cluster: Cluster
 ) -> None:
@@ -238,6 +241,7 @@ def test_a_write_that_misses_the_move_back_is_refused(
         assert backend.get().status_code == 200
 
 
+@pytest.mark.costly
 def test_newer_states_survive_an_old_backup(
     newest_cluster: Cluster, other_cluster: Cluster
 ) -> None:
@@ -267,6 +271,7 @@ def test_newer_states_survive_an_old_backup(
             assert len(fetch_rows(conn, "select from kl.list_states()")) == 1
 
 
+@pytest.mark.costly
 def test_a_reader_is_masked_once_it_shares_a_database_with_its_upstream(
     newest_cluster: Cluster, other_cluster: Cluster
 ) -> None:

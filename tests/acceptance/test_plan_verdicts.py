@@ -67,6 +67,7 @@ def _read(terraform, show=lambda: pytest.fail("it ran show")):
     return read_plan(terraform.folder / "saved", show, tofu=terraform.program[-1].endswith("tofu"))
 
 
+@pytest.mark.costly
 def test_the_plan_file_agrees_with_the_exit_code(local):
     local.apply(A + OUTPUT)
     for name, text in EDITS.items():

@@ -53,6 +53,7 @@ def test_a_replacement_with_equal_attributes(apply, terraform, backend):
     kl(terraform)("verify")
 
 
+@pytest.mark.costly
 def test_renames_and_moves(apply):
     apply(databases(renamed="billing", a="stock", forced="mail"))
     forced = 'resource "postgresql_database" "forced" {\nname = "mail"\nconnection_limit = 5\n}\n'
@@ -65,6 +66,7 @@ def test_renames_and_moves(apply):
     ]
 
 
+@pytest.mark.costly
 def test_a_failed_apply_reports_no_replacement_that_it_has_not_reached(apply):
     apply(databases(orders="orders"))
     text = """
@@ -81,7 +83,8 @@ resource "postgresql_database" "orders" {
     assert apply(text, "-replace=postgresql_database.orders", code=1) == []
 
 
-@pytest.mark.parametrize("flags", [[], pytest.param(["-json"], marks=pytest.mark.costly)])
+@pytest.mark.costly
+@pytest.mark.parametrize("flags", [[], ["-json"]])
 def test_a_failed_apply_reports_the_replacements_that_it_has_reached(apply, flags):
     apply(databases(equal="orders", edited="stock", tainted="mail", later="logs"))
     text = """
@@ -108,6 +111,7 @@ resource "postgresql_database" "later" {
     ]
 
 
+@pytest.mark.costly
 def test_a_renamed_block_without_a_moved_block_is_no_move(terraform, backend):
     install_providers(terraform, "hashicorp/time")
     block = 'resource "time_static" "%s" { rfc3339 = "2020-01-01T00:00:00Z" }'

@@ -61,6 +61,7 @@ def test_a_name_that_is_taken_during_the_wait_stops_the_apply(backend, terraform
     assert inputs(backend)["queue"] == name
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("scope", ["-f main.tf", ""], ids=["native", "fallback"])
 def test_terraform_gets_the_lock_after_the_second_check(backend, terraform, name, scope):
@@ -71,6 +72,7 @@ def test_terraform_gets_the_lock_after_the_second_check(backend, terraform, name
     assert locks(backend) == []
 
 
+@pytest.mark.costly
 def test_a_terraform_with_another_host_name_gets_the_lock(backend, terraform, name):
     outside_the_container = 'import socket; socket.gethostname = lambda: "elsewhere"'
     run(terraform, "apply -auto-approve", 0, outside_the_container)
@@ -78,6 +80,7 @@ def test_a_terraform_with_another_host_name_gets_the_lock(backend, terraform, na
     assert locks(backend) == []
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("name")
 def test_without_a_timeout_a_locked_state_fails_at_once(backend, terraform):
     run(terraform, "plan -f main.tf -out=saved")
@@ -87,6 +90,7 @@ def test_without_a_timeout_a_locked_state_fails_at_once(backend, terraform):
     run(terraform, "apply saved")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "line", ["apply -f main.tf", "apply -lock=false", "apply -recursive"], ids=str
 )

@@ -67,6 +67,7 @@ WAYS = {
 }
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("text", WAYS.values(), ids=WAYS)
 def test_providers_are_resolved_as_terraform_does(terraform, text):
@@ -80,6 +81,7 @@ def test_show_json_gives_no_false_provider_for_an_inherited_default(terraform):
     assert is_native(run(terraform, "plan -target=module.m", fault=UNTESTED_RELEASE).err)
 
 
+@pytest.mark.costly
 def test_an_untested_release_keeps_the_scope_with_an_empty_aliased_block(terraform):
     with_receipts(terraform, PROXY)
     notices = run(terraform, "plan -changed -explain", fault=UNTESTED_RELEASE).err
@@ -125,6 +127,7 @@ resource "tls_private_key" "a" {
 """
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_provider_block_that_was_cut_fails_if_it_is_used(terraform):
     with_receipts(terraform, TLS)
@@ -136,6 +139,7 @@ def test_a_provider_block_that_was_cut_fails_if_it_is_used(terraform):
     assert "planned 1 of 3 blocks (native-slice)" in notices
 
 
+@pytest.mark.costly
 def test_another_provider_in_the_plan_means_the_fallback_and_no_receipts(terraform, backend):
     with_receipts(terraform, PROXY + 'R "b" { provider = terraform.replica }')
     count = "select count(*) from kl_internal.receipts where state_id = kl.state_id(%(name)s)"
@@ -146,6 +150,7 @@ def test_another_provider_in_the_plan_means_the_fallback_and_no_receipts(terrafo
     assert backend.server.rows(count, name=backend.name) == before
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("scope", ["-changed", "-target=T.a"])
 def test_an_apply_stores_a_new_provider(terraform, backend, scope):

@@ -47,6 +47,7 @@ def point_elsewhere(estate):
     estate.cloud.objects |= {f"/other/repos/{key}": {"id": key, "topic": "other"} for key in KEYS}
 
 
+@pytest.mark.costly
 def test_only_a_new_address_reads_all_keys(estate):
     estate.create(REPOS + FROM_DATA, "local")
     estate.edit(r1="new")
@@ -126,16 +127,17 @@ def move_after_a_night(estate):
     assert "No changes" in estate.kl("plan -changed").out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("source", "way"),
     [
         pytest.param(FROM_FILE, "terraform", id="file-terraform"),
-        pytest.param(FROM_FILE, "kl", marks=pytest.mark.costly, id="file-kl"),
-        pytest.param(FROM_FILE, "by hand", marks=pytest.mark.costly, id="file-by hand"),
-        pytest.param(FROM_DATA, "terraform", marks=pytest.mark.costly, id="data source-terraform"),
+        pytest.param(FROM_FILE, "kl", id="file-kl"),
+        pytest.param(FROM_FILE, "by hand", id="file-by hand"),
+        pytest.param(FROM_DATA, "terraform", id="data source-terraform"),
     ],
 )
-@pytest.mark.parametrize("size", [2, pytest.param(20, marks=pytest.mark.costly)])
+@pytest.mark.parametrize("size", [2, 20])
 def test_an_early_plan_of_a_move_vouches_for_no_later_edit(estate, source, way, size):
     estate.topics = dict.fromkeys(KEYS[:size], "old")
     estate.create(ADOPTING + source, "local")

@@ -8,7 +8,7 @@ import pytest
 
 from tests.support.modules.scoped_plans import kl
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 PEOPLE = ("ann", "bob", "carol", "dave")
 
@@ -101,7 +101,7 @@ def perform(step, model, terraform, who):
     run("apply", "-auto-approve", *flags)
 
 
-@pytest.mark.parametrize("seed", [0, pytest.param(1, marks=pytest.mark.costly)])
+@pytest.mark.parametrize("seed", [0, 1])
 def test_each_value_has_the_author_of_the_model(terraform, backend, seed):
     model = Model(seed)
     model.create("one", "founder")

@@ -42,6 +42,7 @@ R "computed" { input = filemd5("${local.name}.zip") }
 """
 
 
+@pytest.mark.costly
 def test_the_plain_scan_finds_what_the_parser_misses(terraform):
     """A variable in a template changes, and the parser finds no reference at all."""
     text = 'variable "v" { default = {{1=>2}} }\nR "a" { input = "x${var.v}" }'
@@ -54,6 +55,7 @@ def test_the_plain_scan_finds_what_the_parser_misses(terraform):
     assert "planned 1 of 2 blocks (scoped plan)" in done.err
 
 
+@pytest.mark.costly
 def test_an_address_in_a_string_only_widens_a_plan(terraform):
     text = """
 R "a" { triggers_replace = {{1=>2}} }
@@ -79,6 +81,7 @@ def test_a_guess_never_decides_the_order_of_a_replacement(terraform):
     assert "destroy and then create" in done.out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("name", "text"),
     [
@@ -107,6 +110,7 @@ def test_a_computed_provider_source_is_left_to_terraform(terraform):
     assert not is_native(notices, ["kl does not know the computed source of x at new.tf:3"])
 
 
+@pytest.mark.costly
 def test_a_language_block_is_known_and_never_cut(terraform):
     block = 'language {\ncompatible_with { opentofu = ">= 1.12" }\n}\n'
     with_receipts(terraform, 'module "m" { source = "./m" }\n-- m/main.tf --\nR "a" {}')
@@ -126,6 +130,7 @@ def test_a_wrong_setting_in_a_module_is_an_error(terraform):
     assert "Invalid version constraint" in run(terraform, "plan -changed", 1).out
 
 
+@pytest.mark.costly
 def test_files_that_strings_name_are_part_of_a_receipt(terraform):
     text = """
 variable "script" {}

@@ -20,7 +20,7 @@ from tests.support.servers.own_postgresql import OwnPostgresql, own_postgresql
 from tests.support.servers.service import serving
 from tests.support.states.documents import lock_info
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 BACKUP, SCALING = "docs/operate/backup.md", "docs/operate/scaling.md"
 REASON = "restored from a backup"
@@ -155,7 +155,6 @@ def test_a_restore_from_a_file(installation):
     _lock_and_catch_up(installation)
 
 
-@pytest.mark.costly
 def test_a_point_in_time_recovery(installation):
     postgresql = installation.postgresql
     enable, base_backup, recover = _recipes(BACKUP, "point-in-time-recovery")
@@ -177,7 +176,6 @@ def test_a_point_in_time_recovery(installation):
     _lock_and_catch_up(installation)
 
 
-@pytest.mark.costly
 @pytest.mark.parametrize("lost", ["other", "main"])
 def test_one_of_two_databases_is_lost(installation, lost):
     installation.allow_other_databases()
@@ -204,7 +202,6 @@ def test_one_of_two_databases_is_lost(installation, lost):
     _lock_and_catch_up(installation)
 
 
-@pytest.mark.costly
 def test_an_environment_moves_only_where_the_server_can_follow(installation):
     installation.allow_other_databases()
     installation.run("kld workspace create acme")
@@ -229,7 +226,6 @@ def test_an_environment_moves_only_where_the_server_can_follow(installation):
         assert len(json.loads(installation.run("kl list -json"))) == 1
 
 
-@pytest.mark.costly
 def test_recover_lists_the_objects_of_a_run_that_the_restore_has_lost(terraform, backend):
     job = """
         resource "terraform_data" "job" {

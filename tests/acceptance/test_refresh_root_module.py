@@ -230,6 +230,7 @@ def test_a_stored_configuration_wins(terraform, backend):
     assert [config["region"] for config in _configs(at)] == ["eu"] * 3
 
 
+@pytest.mark.costly
 def test_a_slice_refreshes_only_its_objects_and_ignore_changes(terraform, backend):
     other = widget("theirs", provider='provider["registry.terraform.io/acme/absent"]')
     assert backend.post(state(1, widget("mine"), widget("next"), other)).is_success
@@ -246,6 +247,7 @@ def test_a_slice_refreshes_only_its_objects_and_ignore_changes(terraform, backen
     assert [rule["address"] for rule in rules] == ["widget_thing.mine", "widget_thing.next"]
 
 
+@pytest.mark.costly
 def test_ignore_changes(terraform, backend):
     text = """
 resource "widget_thing" "a" {

@@ -131,6 +131,7 @@ resource "vault_token_auth_backend_role" "all" {
 """
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_terraform_reads_the_objects_of_a_provider_with_an_ephemeral_token(
     terraform, backend, vault

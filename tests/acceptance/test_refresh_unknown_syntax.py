@@ -55,6 +55,7 @@ def evaluate(invocation, terraform, monkeypatch):
     return run
 
 
+@pytest.mark.costly
 def test_a_computed_source_is_evaluated_or_refused(evaluate):
     assert evaluate(COMPUTED % '"${var.owner}/cloud"') == [{"account": "prod"}, {}]
     assert evaluate(COMPUTED % 'format("%s/cloud", var.owner)') == [{"account": "prod"}, {}]

@@ -145,6 +145,7 @@ def test_provisioners_and_the_full_plan_of_verify_are_not_relayed(pet):
     assert (pet.folder / "seen").read_text() == "attached:\nattached:\n"
 
 
+@pytest.mark.costly
 def test_provider_blocks_are_evaluated_through_the_relay(terraform):
     install_providers(terraform, "random", "restapi")
     terraform.write(
@@ -157,6 +158,7 @@ def test_provider_blocks_are_evaluated_through_the_relay(terraform):
     assert was_relayed(done, "random"), done.err
 
 
+@pytest.mark.costly
 def test_a_provider_block_that_reads_no_object_needs_no_plugin(terraform):
     install_providers(terraform, "random", "restapi")
     terraform.write('resource "random_pet" "a" {}\nprovider "restapi" { uri = "http://a" }\n')
@@ -203,6 +205,7 @@ def test_errors_are_terraforms_own(pet):
     assert messages[0] == messages[1]
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_the_plugin_decides_about_a_move_to_another_type(pet):
     """Terraform asks an unconfigured provider. None of ours accepts such a move."""

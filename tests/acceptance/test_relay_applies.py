@@ -94,6 +94,7 @@ def test_an_apply_is_relayed(terraform, cloud):
     terraform("plan", "-detailed-exitcode")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_terraform_finishes_after_kl_is_killed(terraform, cloud, backend):
     with creating(terraform, cloud) as run:
@@ -103,6 +104,7 @@ def test_terraform_finishes_after_kl_is_killed(terraform, cloud, backend):
     assert backend.lock({"ID": "probe"}).is_success
 
 
+@pytest.mark.costly
 def test_ctrl_c_lets_a_creation_finish(terraform, cloud, backend):
     with creating(terraform, cloud) as run:
         os.killpg(run.process.pid, signal.SIGINT)
@@ -111,6 +113,7 @@ def test_ctrl_c_lets_a_creation_finish(terraform, cloud, backend):
     assert stored(backend) == ["a"]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGUSR1], ids=["SIGINT", "SIGUSR1"])
 def test_a_signal_for_each_process_lets_a_creation_finish(terraform, cloud, backend, number):
     with creating(terraform, cloud) as run:
@@ -120,11 +123,13 @@ def test_a_signal_for_each_process_lets_a_creation_finish(terraform, cloud, back
     assert "a" in stored(backend)
 
 
+@pytest.mark.costly
 def test_nothing_remains_of_a_killed_job(terraform, cloud):
     with creating(terraform, cloud) as run:
         os.killpg(run.process.pid, signal.SIGKILL)
 
 
+@pytest.mark.costly
 def test_terraform_finishes_after_its_wrapper_is_killed(terraform, cloud, backend):
     terraform.write(f'#!/bin/sh\n{terraform.program[0]} "$@"\nexit $?\n', "wrapper")
     wrapper = terraform.folder / "wrapper"
@@ -137,6 +142,7 @@ def test_terraform_finishes_after_its_wrapper_is_killed(terraform, cloud, backen
     assert stored(backend) == ["a", "b"]
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_an_alias_and_a_utility_provider_are_relayed(terraform, cloud):
     west = f'provider "restapi" {{\nalias = "west"\nuri = "{cloud.url}"\n}}\n'
@@ -149,6 +155,7 @@ def test_an_alias_and_a_utility_provider_are_relayed(terraform, cloud):
     assert sorted(cloud.objects) == ["/items/a", "/items/b", "/items/c"]
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 @pytest.mark.parametrize("scope", [["-changed"], []])
 def test_a_saved_plan_is_relayed(terraform, cloud, scope):
@@ -159,6 +166,7 @@ def test_a_saved_plan_is_relayed(terraform, cloud, scope):
     assert sorted(cloud.objects) == ["/items/a", "/items/b"]
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("cloud")
 @pytest.mark.parametrize(("in_plan", "in_apply"), [("off", "on"), ("on", "off")])
 def test_a_saved_plan_needs_the_relay_in_both_commands(terraform, in_plan, in_apply):
@@ -167,6 +175,7 @@ def test_a_saved_plan_needs_the_relay_in_both_commands(terraform, in_plan, in_ap
     assert (done.exit_code, RELAYED in done.err) == (0, False), done
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("cloud")
 def test_the_check_of_terraforms_own_plan_does_not_make_its_apply_relayed(terraform, service):
     terraform("plan", "-out=saved")
@@ -177,6 +186,7 @@ def test_the_check_of_terraforms_own_plan_does_not_make_its_apply_relayed(terraf
     assert (done.exit_code, RELAYED in done.err) == (0, False), done
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("cloud")
 def test_a_program_in_the_apply_does_not_get_the_relay(terraform):
     terraform.write(READS_IN_THE_APPLY, "more.tf")

@@ -143,6 +143,7 @@ def test_concurrent_runs_fill_one_cache(pet):
     assert len(_schemas(pet)) == 1
 
 
+@pytest.mark.costly
 def test_errors_have_the_width_of_the_terminal(pet):
     def on_terminal(program):
         ours, theirs = os.openpty()
@@ -208,6 +209,7 @@ def test_a_socket_that_terraform_cannot_reach(binary, backend, tmp_path):
     assert "cannot reach the relay's socket" in done.err, done
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("name", ["SIGINT", "SIGTERM"])
 def test_a_signal_before_the_plan_stops_an_apply(pet, backend, name):
     fault = f"""
@@ -245,6 +247,7 @@ LANES = pytest.mark.parametrize(
 )
 
 
+@pytest.mark.costly
 @LANES
 def test_ctrl_c(waiting, terraform):
     api, run, _ = waiting
@@ -263,6 +266,7 @@ def _has(path, text):
     return False
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("waiting", [[]], indirect=True)
 def test_each_configuration_has_one_process(waiting):
     api, run, _ = waiting
@@ -280,11 +284,13 @@ def _plugins(top):
     return [each for each in top.children() if each.name().startswith("terraform-provi")]
 
 
+@pytest.mark.costly
 @LANES
 def test_a_killed_kl(waiting):
     waiting[1].process.kill()
 
 
+@pytest.mark.costly
 @LANES
 def test_a_crashing_provider(waiting):
     api, run, _ = waiting

@@ -54,6 +54,7 @@ def edited(terraform, backend, kubernetes):
     return terraform
 
 
+@pytest.mark.costly
 def test_the_plan_and_the_applies_equal_terraforms(edited, backend, kubernetes):
     kl = relaying(edited)
     edited("plan", "-out=own.plan")

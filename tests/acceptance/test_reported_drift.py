@@ -84,6 +84,7 @@ def test_an_overwritten_secret_is_drift_until_an_apply_writes_it(terraform, back
     assert drift(terraform, backend) == {}
 
 
+@pytest.mark.costly
 def test_an_upgrade_of_a_release_is_drift_until_it_is_adopted(terraform, backend, kubernetes):
     chart = terraform.folder / "chart"
     chart.mkdir()

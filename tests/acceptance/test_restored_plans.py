@@ -10,7 +10,7 @@ from tests.support.clouds.disk import REQUIRED, install_disk, item
 from tests.support.modules.scoped_plans import run
 from tests.support.servers.service import running_server
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 
 def _kld(database, command, file):

@@ -49,11 +49,13 @@ def test_every_scope_stops_and_the_advice_works(bob):
     assert STOP not in bob.kl(APPLY)
 
 
+@pytest.mark.costly
 def test_a_checkout_with_both_addresses_applies(bob):
     bob.commit("volume.tf", "", 'resource "terraform_data" "volume" { count = 1 }')
     assert "old address" not in bob.kl("apply -f disk.tf -auto-approve")
 
 
+@pytest.mark.costly
 def test_a_move_by_terraform_counts(team):
     team.main.terraform("state", "mv", OLD, NEW)
     assert STOP in team.clone("bob").kl(APPLY, 1)
@@ -75,6 +77,7 @@ def at_old_key(terraform):
     return lambda *words: kl(terraform).attempt(*words, f"-target={OLD_KEY}")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_target_on_the_old_key_needs_the_new_key(terraform, at_old_key):
     assert STOP in at_old_key("apply", "-auto-approve", "-var", "keys=old").err

@@ -68,6 +68,7 @@ def test_an_outdated_checkout_stops_until_it_is_updated(team, alice, bob):
     assert "warning" not in bob.kl(APPLY)
 
 
+@pytest.mark.costly
 def test_an_apply_without_a_scope_stops_until_the_merge(team, alice, bob):
     alice.commit("web.tf", "old-web", "alice-web")
     alice.kl("apply -auto-approve")
@@ -88,6 +89,7 @@ def test_an_apply_without_a_scope_stops_until_the_merge(team, alice, bob):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 def test_an_apply_without_a_scope_takes_back_abandoned_work(team, alice, bob):
     alice.commit("repos.yml", "", "c: alice-repo")
     alice.kl(APPLY)
@@ -98,6 +100,7 @@ def test_an_apply_without_a_scope_takes_back_abandoned_work(team, alice, bob):
     assert "No changes" in team.main.terraform("plan")
 
 
+@pytest.mark.costly
 def test_the_override_is_recorded(team, alice, bob):
     alice.commit("repos.yml", "b: old-b\n", "")
     alice.kl(APPLY)
@@ -128,6 +131,7 @@ def test_every_plan_warns_and_only_a_review_or_a_destroy_goes_on(team, alice, bo
         alice.kl(APPLY + " -allow-reverts")
 
 
+@pytest.mark.costly
 def test_a_saved_plan_still_reverts_after_a_pull(team, alice, bob):
     alice.commit("web.tf", "old-web", "alice-web")
     alice.kl(APPLY)
@@ -139,6 +143,7 @@ def test_a_saved_plan_still_reverts_after_a_pull(team, alice, bob):
     assert team.has("old-web")
 
 
+@pytest.mark.costly
 def test_a_saved_plan_records_the_edits_that_it_was_made_from(alice, bob):
     alice.edit("web.tf", "old-web", "alice-web")
     alice.kl("plan -changed -out=saved")
@@ -147,6 +152,7 @@ def test_a_saved_plan_records_the_edits_that_it_was_made_from(alice, bob):
     assert STOP in bob.kl(APPLY, 1)
 
 
+@pytest.mark.costly
 def test_uncommitted_edits_are_missing_only_for_others(team, alice, bob):
     alice.edit("web.tf", "old-web", "draft")
     alice.kl(APPLY)
@@ -161,6 +167,7 @@ def test_uncommitted_edits_are_missing_only_for_others(team, alice, bob):
     assert "warning" not in bob.kl("plan")
 
 
+@pytest.mark.costly
 def test_no_view_has_the_hash_of_an_uncommitted_file(team, alice):
     alice.edit("web.tf", "old-web", "alice-web")
     alice.kl(APPLY)
@@ -172,6 +179,7 @@ def test_no_view_has_the_hash_of_an_uncommitted_file(team, alice):
     assert hashes[0] not in shown
 
 
+@pytest.mark.costly
 def test_files_that_the_plan_does_not_read_do_not_count(alice, bob):
     alice.edit("NOTES.md", "", "first draft")
     alice.commit("web.tf", "old-web", "alice-web")
@@ -183,6 +191,7 @@ def test_files_that_the_plan_does_not_read_do_not_count(alice, bob):
     assert "warning" not in bob.kl("plan")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_clean_plan_vouches_for_an_amended_branch(team, alice, bob):
     alice.commit("web.tf", "old-web", "alice-web")
@@ -228,6 +237,7 @@ def test_a_plan_with_uncommitted_edits_or_a_change_vouches_for_nothing(team, ali
     assert STOP in bob.kl(APPLY, 1)
 
 
+@pytest.mark.costly
 def test_another_object_of_the_block_is_no_revert(team, alice):
     alice.commit("repos.yml", "old-a", "alice-a")
     alice.kl(APPLY)
@@ -327,6 +337,7 @@ def test_a_failed_apply_protects_what_it_has_changed(alice, bob):
     assert WARNING not in bob.kl("apply -f db.tf -auto-approve")
 
 
+@pytest.mark.costly
 def test_no_hint_leads_to_a_revert(folder, backend):
     rules = """
         -- rules.tf --

@@ -72,6 +72,7 @@ resource "vault_policy" "gated" {
 """
 
 
+@pytest.mark.costly
 def test_an_argument_that_only_the_schema_calls_sensitive_is_a_credential(
     terraform, backend, vault
 ):

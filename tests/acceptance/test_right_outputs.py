@@ -96,6 +96,7 @@ def test_a_saved_plan_keeps_a_key_that_was_added_after_it(folder, backend):
     assert outputs(backend) == {"records": "a,b,c,d"}
 
 
+@pytest.mark.costly
 def test_a_retry_does_not_overwrite_the_output_that_the_apply_could_not_write(folder, backend):
     text = 'output "keys" { value = trimspace(file("keys.txt")) }' + RECORDS
     team = Team(folder, backend, text)
@@ -110,6 +111,7 @@ def test_a_retry_does_not_overwrite_the_output_that_the_apply_could_not_write(fo
     assert outputs(backend)["keys"] == "a b c"
 
 
+@pytest.mark.costly
 def test_a_colleagues_new_output_fails_only_the_apply_that_outdates_it(folder, backend):
     team = Team(folder, backend, SERVICE)
     ann, bob = ann_and_bob(team)
@@ -122,6 +124,7 @@ def test_a_colleagues_new_output_fails_only_the_apply_that_outdates_it(folder, b
     assert outputs(backend) == {"endpoint": "old-host:new-port", "port": "old-port"}
 
 
+@pytest.mark.costly
 def test_the_fallback_computes_an_output_that_its_targets_leave_out(folder, backend):
     bob = Team(folder, backend, SERVICE).clone("bob")
     bob.terraform.variables["KL_PROTOCOL"] = "http"
@@ -135,6 +138,7 @@ def test_the_fallback_computes_an_output_that_its_targets_leave_out(folder, back
     assert "output.endpoint (this checkout would also change terraform_data.host)" in printed
 
 
+@pytest.mark.costly
 def test_an_apply_fails_if_it_cannot_learn_which_outputs_were_written(folder, backend):
     outage = """
 from pyengine.client.applying.outputs.pending import PendingOutputs
@@ -172,6 +176,7 @@ def with_third_users(folder, backend, text):
     return team, ann, bob
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_count_of_objects_has_the_keys_of_both_branches(folder, backend):
     team, ann, bob = with_third_users(folder, backend, USERS)
@@ -181,6 +186,7 @@ def test_a_count_of_objects_has_the_keys_of_both_branches(folder, backend):
     team.assert_applied(ann, bob)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_saved", [False, True])
 def test_a_count_that_two_branches_raise_alike_fails_the_apply(folder, backend, is_saved):
     text = USERS.replace('output "seats" { value = length(T.user) }', LISTED)
@@ -195,6 +201,7 @@ def test_a_count_that_two_branches_raise_alike_fails_the_apply(folder, backend, 
     team.assert_applied()
 
 
+@pytest.mark.costly
 def test_the_printed_setting_lets_an_output_lag_until_the_merge(folder, backend):
     team, ann, bob = with_third_users(folder, backend, LISTED + USERS)
     ann.kl(SKIP)

@@ -40,6 +40,7 @@ def test_a_rollback_of_another_key_is_applied(folder, backend):
     assert team.has("docs-2")
 
 
+@pytest.mark.costly
 def test_an_apply_that_the_checkout_has_not_pulled_is_no_rollback(folder, backend):
     team = Team(folder, backend, RELEASES)
     ann, carol = team.clone("ann"), team.clone("carol")
@@ -75,6 +76,7 @@ def test_an_unpulled_apply_hides_no_rollback_of_a_squashed_one(folder, backend):
     assert team.has("blog-2")
 
 
+@pytest.mark.costly
 def test_a_rollback_of_the_running_apply_stops(folder, backend):
     team = Team(folder, backend, RELEASES)
     team.main.commit("releases.yml", "shop-1", "shop-2")
@@ -88,6 +90,7 @@ def test_a_rollback_of_the_running_apply_stops(folder, backend):
     assert team.has("shop-1")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("is_committed", [True, False])
 def test_a_rollback_of_a_running_apply_that_was_squashed_stops(folder, backend, is_committed):
     team = Team(folder, backend, RELEASES)
@@ -105,6 +108,7 @@ def test_a_rollback_of_a_running_apply_that_was_squashed_stops(folder, backend, 
     assert team.has("shop-1")
 
 
+@pytest.mark.costly
 def test_uncommitted_edits_of_a_running_apply_stop_only_their_own_rollback(folder, backend):
     team = Team(folder, backend, RELEASES)
     ann, bob = team.clone("ann"), team.clone("bob")
@@ -118,6 +122,7 @@ def test_uncommitted_edits_of_a_running_apply_stop_only_their_own_rollback(folde
     assert "ann is still applying an earlier version of terraform_data.release" in printed
 
 
+@pytest.mark.costly
 def test_a_running_apply_of_another_slice_is_no_rollback(folder, backend):
     backend.post(state(1)).raise_for_status()
     blog, rest = backend.slice("blog", "terraform_data.post"), backend.slice("rest")
@@ -138,6 +143,7 @@ def generate_variables(job):
     job.edit("job.auto.tfvars", "", 'build = "2"')
 
 
+@pytest.mark.costly
 def test_a_generated_file_of_a_job_hides_no_rollback(folder, backend):
     team = Team(folder, backend, BUILD + RELEASES)
     team.main.commit("releases.yml", "shop-1", "shop-2")
@@ -271,6 +277,7 @@ code-1
         assert LOCKED in bob.kl(APPLY, 1)
 
 
+@pytest.mark.costly
 def test_skip_reverts_stops_only_at_a_variable_that_the_run_had_otherwise(folder, backend):
     text = """
 variable "size" { default = "size-1" }

@@ -75,6 +75,7 @@ def test_a_saved_plan_is_stale_after_a_change_of_its_scope(terraform: Terraform)
     assert "stale" in done.out + done.err
 
 
+@pytest.mark.costly
 def test_a_saved_plan_fits_after_changes_elsewhere(
     terraform: Terraform, backend: Backend, folder: Folders
 ) -> None:

@@ -156,6 +156,7 @@ output "a" { value = [terraform_data.a.output, {{1=>2}}] }
     assert "No changes" in terraform("plan")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_check_outside_the_scope_becomes_unknown(terraform: Terraform, backend: Backend) -> None:
     text = """

@@ -43,6 +43,7 @@ k: {{1=>2}}
 """
 
 
+@pytest.mark.costly
 @some("text", BREAKS, every=6)
 @pytest.mark.opentofu
 def test_a_broken_dependent_stops_the_apply(terraform, backend, text):
@@ -68,6 +69,7 @@ def test_a_creation_triggers_a_replacement_since_opentofu_1_12(terraform):
     assert "terraform_data.old will be replaced" in done.out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("protocol", ["state-engine", "http"])
 def test_a_plan_with_broken_dependents_is_saved_only_on_request(terraform, protocol):
     terraform.variables["KL_PROTOCOL"] = protocol
@@ -79,6 +81,7 @@ def test_a_plan_with_broken_dependents_is_saved_only_on_request(terraform, proto
         assert saved_plan(terraform, "saved").pending() == {f"terraform_data.{n}" for n in names}
 
 
+@pytest.mark.costly
 def test_only_readers_of_changed_attributes_are_listed(terraform):
     readers = """
 R "of_output" { input = T.a.output }
@@ -100,6 +103,7 @@ R "of_local" { input = local.size }
     assert "3 to change" in run(terraform, "plan -f main.tf -with-dependents").out
 
 
+@pytest.mark.costly
 def test_a_file_without_resources_means_its_readers(terraform):
     applied(terraform, FED)
     shared = terraform.folder.parent / "shared.tf"
@@ -127,6 +131,7 @@ def test_a_file_that_a_template_reads_after_a_brace_in_a_string(terraform):
     assert saved_plan(terraform, "saved").pending() == {"terraform_data.reader"}
 
 
+@pytest.mark.costly
 def test_a_deleted_file_gives_its_targets(terraform, backend):
     applied(
         terraform,
@@ -139,6 +144,7 @@ def test_a_deleted_file_gives_its_targets(terraform, backend):
     assert inputs(backend).keys() == {"a", "of_a_colleague"}
 
 
+@pytest.mark.costly
 def test_a_hint_builds_a_whole_module_after_one_plan(terraform):
     text = """
 R "policy" { input = [{{1=>2}}, module.bucket["reports"].id] }
@@ -179,6 +185,7 @@ R "a" { input = { {{old=>new}} = 1 } }
     assert "add -target=terraform_data.a" in run(terraform, "plan -f main.tf", 1).err
 
 
+@pytest.mark.costly
 def test_other_instances_and_resources_without_a_block_are_dependents(terraform):
     readers = 'R "b" {\ncount = 2\ninput = T.a.id\n}\n{{R "theirs" { input = T.a.id }=>}}'
     applied(terraform, REPLACED + readers)
@@ -187,6 +194,7 @@ def test_other_instances_and_resources_without_a_block_are_dependents(terraform)
     assert "dependency of terraform_data.theirs" in run(terraform, line, 1).err
 
 
+@pytest.mark.costly
 def test_readers_of_a_deleted_line_are_dependents(terraform):
     text = """
 module "m" {

@@ -213,7 +213,7 @@ def test_the_plan_of_a_file_equals_the_full_plan(prod, lane, text):
     assert "No changes" in prod("plan")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("path", ["../x.zip", "../../build/x.zip", ".terraform/tmp/x.zip"])
 def test_what_the_plan_writes_exists_for_the_apply(prod, path):
     write_version(prod, ARCHIVE % (path, ""), 1)
@@ -289,7 +289,7 @@ module "m" { source = "./m" }
     assert "on m/a.tf.json line 3" in run(terraform, "plan -target=module.m.T.a", 1).out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_file_that_only_terraform_can_read(terraform, backend):
     applied(terraform, 'R "a" { input = {{1=>2}} }\n-- odd.tf --\n\nR "\\u0062" { input = 1 }')
     assert "cannot read odd.tf:2" in run(terraform, "plan -f odd.tf", 1).err
@@ -315,7 +315,7 @@ def test_another_spelling_of_the_backends_server_is_accepted(terraform, backend)
     assert "1 to add" in run(terraform, f"-state-url {spelled} plan -f main.tf").out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_deleted_state_in_another_database_is_not_made_again(newest_cluster, folder):
     with (
         newest_cluster.clone() as main,
@@ -340,7 +340,7 @@ def test_a_deleted_state_in_another_database_is_not_made_again(newest_cluster, f
             assert "kl undelete" in run(terraform, f"plan {scope}", 1).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_verify_tells_what_is_left_out_from_what_is_wrong(terraform):
     text = """
@@ -361,7 +361,7 @@ Scratch._cut = lambda *args, real=Scratch._cut: real(*args).replace(b"two", b"th
     assert "MISMATCH: terraform_data.c" in run(terraform, "plan -f c.tf -verify", 1, fault).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_saved_plan_computes_no_output_from_other_variables(terraform, backend):
     text = """

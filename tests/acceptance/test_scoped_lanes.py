@@ -57,7 +57,7 @@ def test_an_apply_is_a_row(terraform, backend, lane):
     assert backend.server.call("state_history", state=backend.name)[0]["actor"] == "ci@example"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
     write_version(terraform, WORKING, 1)
@@ -77,7 +77,7 @@ def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
     assert backend.server.call("state_status", state=backend.name)["locks"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_recover_ends_the_row(terraform, backend, lane):
     applied(terraform, '-- a.tf --\nR "a" {}')
     write_version(terraform, WORKING, 1)
@@ -149,7 +149,7 @@ def test_a_plan_is_one_run_of_terraform(terraform):
     assert (terraform.folder / "calls").read_text() == "version\nplan\n"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_progress_appears_while_terraform_plans(terraform):
     wait = "until [ -e go ]; do sleep 0.02; done; echo {}"
     write_version(terraform, f'data "external" "slow" {{ program = ["sh", "-c", "{wait}"] }}', 1)
@@ -159,7 +159,7 @@ def test_progress_appears_while_terraform_plans(terraform):
         assert running.finish().exit_code == 0
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_json_is_one_stream_with_the_final_plan(terraform):
     applied(terraform, TWO)

@@ -192,6 +192,7 @@ def test_an_apply_changes_only_the_scope(terraform: Terraform, backend: Backend)
     assert inputs(backend) == {"a": 1, "b": [1, 2], "other": 1}
 
 
+@pytest.mark.costly
 def test_a_neighbour_that_cannot_be_held_stops_the_run(terraform: Terraform) -> None:
     text = """
 resource "terraform_data" "a" {
@@ -207,6 +208,7 @@ resource "terraform_data" "b" { input = [terraform_data.a[*].id, {{1=>2}}] }
     assert full_plan(terraform).pending() == set()
 
 
+@pytest.mark.costly
 def test_only_target_destroys_what_no_file_has(terraform: Terraform, backend: Backend) -> None:
     text = """
 {{resource "terraform_data" "gone" { input = 1 }
@@ -252,6 +254,7 @@ resource "terraform_data" "c" { input = 1 }
     assert "-target=terraform_data.b" in done.err
 
 
+@pytest.mark.costly
 def test_what_created_first_is_destroyed_after_its_dependents(terraform: Terraform) -> None:
     text = """
 {{resource "terraform_data" "subnet" {

@@ -29,6 +29,7 @@ A = "-target=terraform_data.a"
 B = "-target=terraform_data.b"
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_files_and_variables_with_flags(terraform: Terraform, backend: Backend) -> None:
     edited(terraform, MAIN)
@@ -51,6 +52,7 @@ def test_other_text_than_utf_8(terraform: Terraform, backend: Backend) -> None:
     assert inputs(backend) == {"a": "dev 1", "b": 1, "c": 1}
 
 
+@pytest.mark.costly
 def test_an_import_outside_of_the_scope_is_named(terraform: Terraform) -> None:
     text = """
 {{=>import {
@@ -67,6 +69,7 @@ resource "terraform_data" "a" { input = [{{1=>2, terraform_data.b.id}}] }
     apply_scope(terraform, A, B)
 
 
+@pytest.mark.costly
 def test_a_refused_plan_can_be_applied_later(terraform: Terraform, backend: Backend) -> None:
     terraform.point_at(f"{backend.address}?team=core")
     edited(terraform, MAIN)
@@ -80,6 +83,7 @@ def test_a_refused_plan_can_be_applied_later(terraform: Terraform, backend: Back
     assert inputs(backend) == {"a": "dev 2", "b": 1}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 @pytest.mark.opentofu
 def test_terraform_ends_in_order(terraform: Terraform, backend: Backend, number: int) -> None:
@@ -98,6 +102,7 @@ def test_terraform_ends_in_order(terraform: Terraform, backend: Backend, number:
     assert backend.server.call("state_status", state=backend.name)["locks"] == []
 
 
+@pytest.mark.costly
 def test_unsaved_state_outlives_the_folder_of_terraform(
     terraform: Terraform, backend: Backend
 ) -> None:

@@ -97,6 +97,7 @@ def test_a_token_is_worth_the_same_in_another_database(split: Split) -> None:
     assert client.get(f"{runs}/{begun['id']}/status", headers=ours).json()["status"] == "running"
 
 
+@pytest.mark.costly
 def test_lists_have_the_states_of_all_databases(split: Split) -> None:
     client = split.server.client
     names = {"here", f"{split.prefix}/app", f"{split.prefix}/net"}
@@ -141,6 +142,7 @@ def test_recorded_versions_are_in_the_views_of_the_main_database(split: Split) -
             assert rows == [("app",), ("here",), ("net",)]
 
 
+@pytest.mark.costly
 def test_each_database_has_a_backup_of_its_own(split: Split, tmp_path: Path) -> None:
     main, file = split.server.database, str(tmp_path / "dump")
     for database, states in ((main, 1), (split.away, 2)):
@@ -185,6 +187,7 @@ def test_a_refresh_in_another_database(split: Split, tmp_path: Path) -> None:
     assert rows == [("refreshed", "changed")]
 
 
+@pytest.mark.costly
 def test_one_database_is_down(split: Split) -> None:
     """States in the others can be used."""
     main, name = split.server.database, split.away.name

@@ -68,6 +68,7 @@ def test_an_older_plan_does_not_expose_an_output(backend, team, value, notice):
     assert "sensitive" not in output(backend)
 
 
+@pytest.mark.costly
 def test_an_output_keeps_the_newer_value_of_a_data_source(backend, team, tmp_path):
     ours, theirs = team
     remote = tmp_path / "remote.tfstate"
@@ -88,6 +89,7 @@ def test_an_output_keeps_the_newer_value_of_a_data_source(backend, team, tmp_pat
     assert output(backend)["value"] == [1, "new"]
 
 
+@pytest.mark.costly
 def test_a_failed_apply_names_the_output_that_it_skipped(team):
     ours, theirs = team
     value = "[T.a.output, T.b.output]"
@@ -98,6 +100,7 @@ def test_a_failed_apply_names_the_output_that_it_skipped(team):
     assert "not up to date: output.o (the apply failed" in run(ours, "apply saved", 1).err
 
 
+@pytest.mark.costly
 def test_an_output_that_cannot_be_computed_does_not_block_another(backend, team):
     def text(a, b):
         return f"""
@@ -125,6 +128,7 @@ def test_an_output_that_cannot_be_computed_does_not_block_another(backend, team)
     assert output(backend)["value"] == 2
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("more", "shown"), [("", "0 -> 7"), ("sensitive = true", "(sensitive value)")]
 )
@@ -137,6 +141,7 @@ def test_the_change_of_an_output_after_the_apply_is_shown(terraform, more, shown
     assert notices.endswith(f"after the apply: output.o\nkl:   ~ o = {shown}\n")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("value", "edit"),
     [
@@ -160,6 +165,7 @@ def test_an_older_plan_keeps_a_colleagues_output_if_a_resource_changed_too(
     assert (outputs.get("o"), outputs["both"]["value"]) == (wanted, [1, 1])
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("value", "expected"),
     [
@@ -180,6 +186,7 @@ def test_an_output_that_a_colleague_changed_through_a_resource_is_computed(
     assert output(backend)["value"] == expected
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("b", [0, 1], ids=["in the plan", "left out"])
 def test_a_removed_sensitive_output_does_not_come_back(backend, team, b):
     ours, theirs = team
@@ -195,6 +202,7 @@ def test_a_removed_sensitive_output_does_not_come_back(backend, team, b):
     assert backend.get().json()["outputs"] == {}
 
 
+@pytest.mark.costly
 def test_a_failed_apply_names_the_output_that_its_plan_left_out(backend, terraform):
     value = "[T.a.output, T.b.output]"
     terraform.apply(configuration(0, 0, value))

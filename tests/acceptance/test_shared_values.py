@@ -55,6 +55,7 @@ def test_a_new_key_does_not_miss_an_edit_of_a_default(team):
     assert not team.has("public")
 
 
+@pytest.mark.costly
 def test_two_new_keys_in_one_file_both_apply(team):
     alice = saved(team, NEW_BUCKET)
     team.main.commit("cfg.yml", "[a]", "[a, others]")

@@ -125,6 +125,7 @@ def test_it_works_with_a_file_and_with_a_saved_plan(folder, backend, line):
     assert_merged_code_is_applied(team, alice, bob)
 
 
+@pytest.mark.costly
 def test_an_object_that_both_have_edited_stops(folder, backend):
     team, _, bob = after_alice(folder, backend, TOPIC_A, ("repos.yml", "old-owner-a", "bob-owner"))
     printed = bob.kl(SKIP, 1)
@@ -257,6 +258,7 @@ c: old-topic-c
     assert team.has("alice-topic")
 
 
+@pytest.mark.costly
 def test_an_output_gets_both_changes(folder, backend):
     team, alice, bob = after_alice(folder, backend, TOPIC_A, TOPIC_C, MONOLITH + OUTPUTS)
     bob.kl(SKIP)

@@ -74,7 +74,7 @@ def test_a_state_of_its_own_moves_into_a_slice(
     assert len(whole) == 2
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_two_slices_write_the_same_outputs(
     backend: Backend, terraform: Terraform, folder: Folders
 ) -> None:

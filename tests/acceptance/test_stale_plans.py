@@ -66,6 +66,7 @@ def test_another_key_and_another_block_do_not_count(team, alice):
     assert team.has("alices")
 
 
+@pytest.mark.costly
 def test_a_changed_dependency_is_named_with_its_pull_request(team):
     bob = team.clone("bob")
     bob.terraform.variables["PULL_NUM"] = "7"

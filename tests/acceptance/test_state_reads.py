@@ -96,6 +96,7 @@ def test_an_empty_plan_records_and_removes_reads(terraform, backend, hubs, scope
     assert (reads(backend), backend.versions()) == ({}, 1)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("protocol", ["state-engine", "http"])
 def test_a_scoped_apply_keeps_other_reads(terraform, backend, hubs, protocol):
     terraform.variables["KL_PROTOCOL"] = protocol
@@ -112,6 +113,7 @@ def test_a_scoped_apply_keeps_other_reads(terraform, backend, hubs, protocol):
     assert reads(backend) == first | {f"{REMOTE}.b": (hubs[1].name, ["b"])}
 
 
+@pytest.mark.costly
 def test_an_unused_output_masks_nothing_until_plain_terraform_writes(terraform, backend, service):
     hub = service.backend()
     user = {"value": "postgres", "type": "string", "sensitive": True}
@@ -128,6 +130,7 @@ def test_an_unused_output_masks_nothing_until_plain_terraform_writes(terraform, 
     assert backend.rows(MASKED) == [("changed",), ("file",), ("whole",)]
 
 
+@pytest.mark.costly
 def test_a_whole_apply_uses_each_output_only_in_its_own_state(terraform, backend, service):
     db, ci = service.backend(), service.backend()
     for hub, is_sensitive in ((db, True), (ci, False)):
@@ -163,6 +166,7 @@ def test_a_new_use_is_masked_even_if_the_apply_fails(terraform, backend, service
     assert backend.rows(MASKED) == [("new",)]
 
 
+@pytest.mark.costly
 def test_a_failed_apply_adds_reads_and_removes_none(terraform, backend, hubs):
     fails = 'provisioner "local-exec" { command = "false" }'
     terraform.apply('resource "terraform_data" "a" {}')

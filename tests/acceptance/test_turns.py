@@ -26,6 +26,7 @@ def start_waiting(stack, engineer, line):
     return running
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_the_second_apply_waits_and_loses_no_member(groups):
     bob = groups.engineer("bob", "members", "red-cat", True)
@@ -46,6 +47,7 @@ def test_the_second_apply_waits_and_loses_no_member(groups):
     assert "kl unlock" not in done.out
 
 
+@pytest.mark.costly
 def test_only_a_turn_of_the_same_parent_is_waited_for(groups):
     same = groups.engineer("bob", "members", "red-ben", False)
     other = groups.engineer("dan", "members", "blue-cat", True)
@@ -81,6 +83,7 @@ resource "consul_acl_role_policy_attachment" "{0}" {{
 }}"""
 
 
+@pytest.mark.costly
 def test_a_parent_that_is_named_by_a_literal_has_a_turn(folder, backend, consul):
     team = Team(folder, backend, ROLE, services=[consul])
     role_id = consul.api.get("/v1/acl/role/name/app").json()["ID"]
@@ -118,6 +121,7 @@ independent_types = ["terraform_data"]
 """
 
 
+@pytest.mark.costly
 def test_take_turns_adds_types(folder, backend):
     team = Team(folder, backend, MODULES)
     ann, bob = team.clone("ann"), team.clone("bob")
@@ -175,6 +179,7 @@ def test_provisioners_share_one_turn(folder, backend):
     assert "independent_types in .kl.toml" in done.out
 
 
+@pytest.mark.costly
 def test_only_a_provisioner_that_runs_takes_the_turn(folder, backend):
     team = Team(folder, backend, SCRIPTS)
     ann, bob, carol = team.clone("ann"), team.clone("bob"), team.clone("carol")

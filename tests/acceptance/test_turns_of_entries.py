@@ -163,6 +163,7 @@ def with_new_group(name):
     return NEW_GROUP.format(name) + POLICIES.format(name, f"local.{name}.group.id")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_parent_that_is_unknown_in_the_plan_is_protected(folder, backend, vault):
     team = Team(folder, backend, GROUPS, services=[vault])
@@ -189,6 +190,7 @@ def test_a_parent_that_is_unknown_in_the_plan_is_protected(folder, backend, vaul
         assert running.finish().exit_code == 0
 
 
+@pytest.mark.costly
 def test_an_unexamined_provider_takes_one_turn(folder, backend):
     ann, bob = folder(backend), folder(backend)
     for terraform in (ann, bob):

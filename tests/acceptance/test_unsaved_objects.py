@@ -43,7 +43,7 @@ def test_recover_names_the_objects_of_a_killed_apply_once(terraform):
     kl(terraform)("recover")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.real_executables
 def test_a_colleagues_object_at_the_address_hides_no_unsaved_one(terraform, folder, backend):
     created = _kill_during_creation(terraform, "-json")

@@ -80,6 +80,7 @@ def test_an_edit_stays_narrow_after_a_scheduled_refresh(estate):
     assert estate.reads == repos("r1")
 
 
+@pytest.mark.costly
 def test_a_plan_that_adopts_a_manual_change_does_not_hide_its_revert(estate):
     estate.create(NOISY)
     estate.change_by_hand("r1")

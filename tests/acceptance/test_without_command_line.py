@@ -52,7 +52,7 @@ def inputs(backend):
     )
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_plan_and_an_apply_use_only_the_reporter(workflow, backend):
     planned = workflow("plan")
     assert planned["status"] == 2

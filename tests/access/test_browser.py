@@ -115,6 +115,7 @@ def test_single_sign_on_leads_back_to_the_page(site, page):
     assert not [url for url in missing if url.startswith("https:")]
 
 
+@pytest.mark.costly
 def test_signing_out_ends_a_sign_in_with_signed_userinfo(site, page):
     choose(page, site.url, "roles")
     log_in(page, "bob")

@@ -150,7 +150,7 @@ def test_invalid_identity_tokens(guarded, issuer):
     assert not any("other" in path for path in issuer.requests)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_key_rotation_and_an_outage(guarded):
     url = guarded.server.url
     with running_issuer() as issuer:

@@ -90,8 +90,8 @@ def test_an_unattended_apply_stops(teams, tmp_path, in_slice):
     assert teams.id not in teams.own.get().text
 
 
+@pytest.mark.costly
 @needs_terraform
-@pytest.mark.slow
 def test_a_leftover_of_a_migration_only_warns(alone, tmp_path):
     teams = Teams(alone)
     teams.leave()
@@ -165,7 +165,7 @@ def test_the_wider_grant_ends_with_the_call(teams):
         assert conn.execute("select state_name from kl.states").fetchall() == [(teams.own.name,)]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_hidden_state_in_another_database(alone, newest_cluster):
     alone.server.call("create_environment", workspace="default", name="far")
     prefix = alone.server.call("state_prefix", environment="default/far")
@@ -182,8 +182,8 @@ def test_a_hidden_state_in_another_database(alone, newest_cluster):
         assert teams.found() == [(JOBS, "left_behind")]
 
 
+@pytest.mark.costly
 @needs_terraform
-@pytest.mark.slow
 def test_a_slice_in_another_database_stops_only_at_a_shared_object(alone, newest_cluster, tmp_path):
     alone.server.call("create_environment", workspace="default", name="far")
     teams = Teams(alone, alone.server.call("state_prefix", environment="default/far"))

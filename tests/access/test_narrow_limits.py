@@ -9,7 +9,7 @@ from tests.support.states.documents import remote_state, resource, state
 from tests.support.teams.monorepo import Monorepo
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
 def test_a_hidden_reader_stops_the_destruction_of_a_root(guarded, tmp_path):
     team = uuid.uuid4().hex

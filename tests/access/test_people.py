@@ -265,7 +265,7 @@ def test_a_state_mv_stops_only_other_persons(company, shop):
     assert not only_warns("ann@example.org", "ann@one")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.skipif("terraform" not in programs(), reason="terraform is not on PATH")
 @pytest.mark.parametrize("is_signed_in", [True, False], ids=["sign-ins", "stored tokens"])
 def test_two_people_with_one_system_user_do_not_undo_each_other(

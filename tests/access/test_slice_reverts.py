@@ -119,7 +119,7 @@ def test_a_finished_run_gets_no_later_write(backend):
     assert listed["runs"] == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_uncommitted_edits_are_missing_only_for_others(team_of):
     team = team_of("team")
     alice, bob = team.clone("alice"), team.clone("bob")

@@ -102,7 +102,7 @@ def test_a_scheduled_refresh_repeats_early_after_a_failure(server, kl, monkeypat
     assert not doctor_warns(server, backend.name)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_drift_is_unknown_until_a_complete_refresh(server, database, kl, tmp_path, monkeypatch):
     def begin_refresh(**arguments):
         return server.call("begin_refresh", state="app", **arguments)["run_id"]

@@ -135,7 +135,7 @@ def test_a_refresh_that_found_nothing_does_not_stop_catching_up(here, migrate, n
     assert migrate("from", "old")[0] == {"app": "imported"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("at")
 def test_only_refreshes_may_be_imported_over(migrate, service, name):
     app, drifted = service.backend(f"{name}/app"), resource("a", instance({"id": "drifted"}))
@@ -155,7 +155,7 @@ def test_only_refreshes_may_be_imported_over(migrate, service, name):
     assert migrate("from", "old", exit_code=1)[0] == {"app": "skipped"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_every_file_is_imported_counted_or_named(here, migrate, name):
     large = state(1, resource("a", instance({"id": "x" * 70_000})))
     for path in ("app.tfstate", "app.tfstateenv:prod", "net/lock/terraform.tfstate", "state.json"):

@@ -84,6 +84,7 @@ def test_workspaces_in_a_bucket(round_trip, bucket, key, prefix, source, state):
     round_trip(backend, [bucket.url + source, f"-workspace-key-prefix={prefix}"], state)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("key", "state"),
     [
@@ -100,6 +101,7 @@ def test_unusual_keys(round_trip, bucket, key, state):
     round_trip(bucket.backend_block(key), [bucket.url], state, workspaces=False)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("path", "state"), [("terraform.tfstate", "default"), ("net", "net")])
 def test_local_files(round_trip, terraform, path, state):
     backend = f'terraform {{\n  backend "local" {{ path = "{path}" }}\n}}'

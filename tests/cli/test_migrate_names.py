@@ -46,7 +46,7 @@ def test_another_data_directory_is_a_cache(repository):
     assert names(repository, "from", ".") == ["app"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_workspace_prefixes(repository, monkeypatch, cloud):
     prefixes = [f"-workspace-key-prefix={name}" for name in ("net", "net/cluster", "old")]
     use_cloud(monkeypatch, cloud)

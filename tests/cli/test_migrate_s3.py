@@ -56,6 +56,7 @@ def before_read(monkeypatch, number, action):
     monkeypatch.setattr(Store, "read", counted)
 
 
+@pytest.mark.costly
 def test_paged_history_with_delete_markers(migrate, bucket, app, service, name, monkeypatch):
     monkeypatch.setattr("pyengine.client.migration.sources.bucket_listing.PAGE_SIZE", 2)
     recreated = state(1, lineage=OTHER_LINEAGE)
@@ -84,6 +85,7 @@ def test_paged_history_with_delete_markers(migrate, bucket, app, service, name, 
     assert bucket.versions() == before
 
 
+@pytest.mark.costly
 def test_catching_up_after_the_imported_version_expired(migrate, bucket, app):
     bucket.put(KEY, HISTORY[0])
     migrate("from")
@@ -93,6 +95,7 @@ def test_catching_up_after_the_imported_version_expired(migrate, bucket, app):
     assert stored(app) == HISTORY
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("bucket", [False], indirect=True)
 def test_without_versioning(migrate, bucket, app):
     for document in HISTORY[:2]:
@@ -101,6 +104,7 @@ def test_without_versioning(migrate, bucket, app):
     assert stored(app) == HISTORY[:2]
 
 
+@pytest.mark.costly
 def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, app, monkeypatch):
     def disconnect():
         raise ConnectionResetError
@@ -116,6 +120,7 @@ def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, 
     assert app.lock(lock_info("1")).status_code == 200
 
 
+@pytest.mark.costly
 def test_a_source_that_changes_meanwhile(migrate, bucket, app, monkeypatch):
     bucket.put(KEY, *HISTORY[:2])
     before_read(monkeypatch, 1, lambda: bucket.put(KEY, HISTORY[2]))
@@ -163,6 +168,7 @@ def test_a_bucket_that_demands_encryption(migrate, bucket, app, monkeypatch, kno
     assert written["SSEKMSKeyId"] == "ours"
 
 
+@pytest.mark.costly
 def test_lock_files_and_tables(migrate, bucket, app):
     table, option = bucket.create_lock_table(), f"-dynamodb-table={bucket.name}"
     bucket.put(KEY, HISTORY[0], ServerSideEncryption="aws:kms", SSEKMSKeyId="ours")
@@ -211,6 +217,7 @@ def test_keys_that_are_not_states_are_counted(migrate, bucket):
     assert (len(done["states"]), done["ignored"]) == (3, {"backup": 1, "other": 2})
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("bucket", [False], indirect=True)
 def test_a_server_without_object_versions(migrate, bucket, app, monkeypatch):
     request = BaseClient._make_api_call  # moto cannot be told to refuse
@@ -262,6 +269,7 @@ def sent(monkeypatch):
     return requests
 
 
+@pytest.mark.costly
 def test_unchanged_states_cost_only_the_listing(migrate, bucket, sent):
     for key in (KEY, "live/no-suffix", f"env:/prod/{KEY}"):
         bucket.put(key, HISTORY[0])
@@ -271,6 +279,7 @@ def test_unchanged_states_cost_only_the_listing(migrate, bucket, sent):
     assert [operation for operation, _ in sent] == ["ListObjectVersions"] * 2
 
 
+@pytest.mark.costly
 def test_the_lock_of_an_unchanged_state_is_noticed(migrate, bucket):
     table = bucket.create_lock_table()
     bucket.put(KEY, HISTORY[0])
@@ -281,6 +290,7 @@ def test_the_lock_of_an_unchanged_state_is_noticed(migrate, bucket):
     assert "locked (s3" in migrate("from", exit_code=1).err
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("bucket", [True, False], indirect=True)
 def test_a_deleted_key_leaves_the_mirror_unless_the_bucket_is_empty(migrate, bucket, app):
     bucket.put(KEY, HISTORY[0])

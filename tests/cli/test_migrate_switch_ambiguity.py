@@ -177,6 +177,7 @@ def test_a_file_that_git_ignores(repository, key):
     assert repository.switch() == {}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("options", [(), ("-backend-config=bucket=sw",)])
 def test_a_prefix_hides_no_environment(repository, key, options):
     own = repository.prefix

@@ -114,6 +114,7 @@ def test_a_bucket_for_each_environment(move, cloud):
     move.require_empty_plans(4, "app:dev", "app:prod")
 
 
+@pytest.mark.costly
 def test_keys_that_only_the_pipeline_has(move, cloud):
     bucket = Bucket(cloud)
     write({"net/m.tf": partial(bucket) + NETWORK})
@@ -168,6 +169,7 @@ def test_a_module_that_is_not_installed_is_searched(move, has_older_one):
     assert reason in "".join(move.migrate("switch", ".", exit_code=1))
 
 
+@pytest.mark.costly
 def test_a_copy_of_a_gcs_bucket(move):
     """No emulator is at hand, so the local backend writes the objects."""
     bucket = uuid4().hex

@@ -115,6 +115,7 @@ def test_a_variable_named_key_selects_no_state(repository):
     assert "has no key" in repository.switch()["app"]
 
 
+@pytest.mark.costly
 def test_two_directories_with_one_key(repository):
     key = repository.prefix
     in_buckets(repository, key, "shop", "tools")
@@ -183,6 +184,7 @@ def test_a_linked_backend_file_gets_no_address(repository):
     assert tables()["tools:default"]["address"] == f"{repository.url}/tools/account"
 
 
+@pytest.mark.costly
 def test_gcs_and_azurerm(below):
     below.copied("net/default.tfstate", "net/prod.tfstate", "site.tfstate", "site.tfstateenv:a")
     bucket = uuid4().hex

@@ -105,6 +105,7 @@ def test_a_repository_on_s3(migrate, kl, monkeypatch, cloud):
     assert b"2 unchanged" in done.out
 
 
+@pytest.mark.costly
 def test_local_backends_and_json(migrate):
     def read(path):
         return {"backend": "local", "workspace": "default", "config": {"path": path}}

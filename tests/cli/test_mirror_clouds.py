@@ -165,6 +165,7 @@ def test_a_copy_is_found_by_the_url_of_its_blob(mirror):
     assert found["name"] == f"{mirror.prefix}/shop/states/app"
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("colon", ["%3A", "_", "\uf03a", ""])
 def test_a_copy_without_the_colon_keeps_its_root(mirror, colon):
     for name in ("app.tfstate", f"app.tfstateenv{colon}prod"):
@@ -175,6 +176,7 @@ def test_a_copy_without_the_colon_keeps_its_root(mirror, colon):
     assert b"without the colon" in mirror.migrate("switch", "app", exit_code=1).out
 
 
+@pytest.mark.costly
 def test_a_sas_token_is_neither_stored_nor_printed(mirror, azurite, monkeypatch):
     monkeypatch.setattr("azure.storage.blob.ExponentialRetry.get_backoff_time", lambda *_: 0)
     container = emulators.AzureContainer(azurite)

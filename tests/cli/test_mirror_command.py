@@ -323,6 +323,7 @@ def test_a_check_without_its_plan_prints_no_signature(mirror, end):
     assert "SECRET" not in refused
 
 
+@pytest.mark.costly
 def test_an_unchanged_bucket_costs_one_listing_of_objects(mirror, bucket, monkeypatch):
     bucket.put(KEY, *HISTORY)
     bucket.put(f"{KEY}.tflock", lock_info("1"))
@@ -359,6 +360,7 @@ def test_a_mirror_and_its_first_query_need_no_server(mirror, kl):
         assert b"terraform_data" in kl("query", done.lines[-2].split("'")[1]).out
 
 
+@pytest.mark.costly
 def test_a_failure_is_posted_when_it_begins(mirror, monkeypatch):
     paths = [mirror.save(f"{name}.tfstate", HISTORY[0]) for name in ("app", "web")]
     with running_chat() as (url, texts):

@@ -67,6 +67,7 @@ def test_the_reader_of_a_deleted_state_is_unlinked(mirror):
     assert mirror.backend("web").rows(query) == [(SOURCE,)]
 
 
+@pytest.mark.costly
 def test_a_result_names_the_readers_that_it_leaves_out(kl, newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as server:
         mirror = Mirror(kl, server, "m")

@@ -115,6 +115,7 @@ def test_a_refresh_records_what_the_checkout_says(mirror, plugins):
     assert regions(plugins) == ["x"] * 3
 
 
+@pytest.mark.costly
 def test_no_root_is_forked_from_a_client_of_the_database(mirror, plugins, tmp_path):
     root(mirror, "app", '"x"')
     mirror.save(f"{mirror.prefix}/app.tfstate", state(1, widget("a")))
@@ -222,6 +223,7 @@ def test_tables_give_each_workspace_its_variables(mirror, plugins):
     assert regions(plugins) == ["west-staging"]
 
 
+@pytest.mark.costly
 def test_one_table_is_refreshed_in_its_own_workspace(mirror, plugins, monkeypatch):
     workspaces(mirror)
     monkeypatch.setenv("TF_WORKSPACE", "staging")
@@ -245,6 +247,7 @@ def backend_files(mirror):
     mirror.run("source")
 
 
+@pytest.mark.costly
 def test_a_table_selects_the_backend_file_of_its_name(mirror, plugins):
     backend_files(mirror)
     report = refresh_roots(mirror, "-jobs=2")
@@ -268,6 +271,7 @@ def test_a_backend_file_counts_only_for_a_selected_table(mirror, plugins, monkey
     assert regions(plugins) == ["prod-default"]
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("plugins")
 def test_a_newer_source_supersedes_the_refresh_of_a_root(mirror):
     root(mirror, "app", '"x"')

@@ -147,6 +147,7 @@ def test_only_an_apply_supersedes_a_refresh(mirror, hcp, plugins):  # noqa: ARG0
     assert "its source has changed" in refresh(mirror, directory="app")
 
 
+@pytest.mark.costly
 def test_a_reader_of_a_missing_workspace_is_never_planned(mirror, hcp):
     root("app", hcp.block('name = "app"'), hcp.reader("renamed"))
     computed = hcp.reader("old").replace('"name": "old"', '"name": terraform.workspace')

@@ -78,6 +78,7 @@ def test_an_import_during_the_refresh_leaves_it_without_a_revision(mirror):
     assert mirror.server.call("refresh_source", state=name, run_id=run_id)[0]["revision"] is None
 
 
+@pytest.mark.costly
 def test_a_directory_with_a_lock_and_without_its_file(mirror):
     path = mirror.save("app.tfstate", FIRST)
     mirror.run("source")
@@ -104,6 +105,7 @@ def test_s3_compares_contents_and_sees_lock_files(mirror, bucket):
     assert_superseded(mirror, "has changed")
 
 
+@pytest.mark.costly
 def test_the_lock_table_of_the_import_is_checked(mirror, bucket):
     dynamodb = bucket.create_lock_table()
     mirror.run(f"{bucket.url}/live", f"-dynamodb-table={bucket.name}")
@@ -133,6 +135,7 @@ def test_an_import_with_an_endpoint_is_not_looked_for_elsewhere(mirror, bucket, 
     assert "set AWS_ENDPOINT_URL" in output
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("running", "kind"),
     [

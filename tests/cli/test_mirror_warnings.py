@@ -59,7 +59,7 @@ def test_current_objects_name_a_state_that_has_left_or_stopped(mirror):
     assert warnings_of(mirror, "kept", objects) == ""
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_state_that_was_deleted_before_the_first_mirror_is_missing_history(mirror, bucket):
     for key in ("app.tfstate", "retired.tfstate", "app.tfstate.tflock"):
         bucket.put(key, state(1))

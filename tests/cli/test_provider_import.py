@@ -65,6 +65,7 @@ def test_it_needs_the_whole_installation(kl, database, monkeypatch):
     assert imported == [{"source": ACME, "resource_types": 1, "data_sources": 0}]
 
 
+@pytest.mark.costly
 def test_other_databases_get_earlier_and_later_imports(kl, database, newest_cluster):
     blocks = [block(kind, values(SECRET), kind, ACME) for kind in ("acme_lock", "acme_safe")]
     put(database, "s", old_state(1, *blocks))

@@ -191,6 +191,7 @@ def test_signals(stub: Refreshing, number: signal.Signals, code: int) -> None:
     assert stub.last_run()["status"] == "cancelled"
 
 
+@pytest.mark.costly
 def test_a_killed_refresh_is_not_running(here: Kl, stub: Refreshing) -> None:
     stub.provider(hang_on=["ReadResource"])
     stub.put(widget("a"))

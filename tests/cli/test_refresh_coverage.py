@@ -53,7 +53,7 @@ def chat():
         yield started
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_the_least_recently_refreshed_slice_decides(estate):
     server, app = estate.server, estate.app
     app.put(widget("a"), widget("b"), serial=2)
@@ -118,7 +118,7 @@ def test_the_last_whole_refresh_decides(estate):
     assert estate.coverage() == "covered"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_list_and_the_page_name_a_failed_state(estate):
     kl = estate.kl
     kl("refresh", "-all")

@@ -172,7 +172,7 @@ def test_an_author_of_any_length_can_write_and_be_found(service, backend):
     assert listed(service, "version_no", author=stored + "x") == []
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 @pytest.mark.parametrize("is_placed", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_each_caller_sees_only_its_states(database, is_placed):
     run_kld(database, "workspace", "create", "acme")

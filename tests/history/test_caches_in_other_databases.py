@@ -11,7 +11,7 @@ from tests.support.servers.writing import put
 from tests.support.states.documents import instance, state
 from tests.support.states.references import fill, make, rows
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 NEAR, FAR, NEW = "111122223333", "444455556666", "777788889999"
 RELEASE = "x9Kq2LmZ8vB4nR7t"  # not plain, so it shows only if it is exempt
@@ -119,7 +119,6 @@ def test_summaries_follow_a_state_to_another_database_and_back(main, limited):
         assert rows(here, _STORED) == [(NEAR,), (NEW,), ("harbor",), ("meadow",)]
 
 
-@pytest.mark.costly
 def test_only_the_first_environment_of_a_database_brings_the_exemptions(main):
     exempt = "select kl.exempt_attribute('aws_s3_bucket', 'tags.release', %s)"
     create_environment(main, "first")
@@ -135,7 +134,6 @@ def test_only_the_first_environment_of_a_database_brings_the_exemptions(main):
         assert releases(main) == {"first": "(sensitive value)", "second": "(sensitive value)"}
 
 
-@pytest.mark.costly
 def test_diffs_follow_the_newest_schema_after_a_move(main):
     far = create_environment(main, "far")
     for serial, tags in ((2, ["ash", "elm"]), (3, ["ash", "oak"])):

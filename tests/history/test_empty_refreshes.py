@@ -98,8 +98,8 @@ def _check_readers(history):
         assert history.answer(gaps, moment=moment) == causes
 
 
-@pytest.mark.variant
-@pytest.mark.parametrize("seed", [1, *(pytest.param(n, marks=pytest.mark.costly) for n in (2, 3))])
+@pytest.mark.costly
+@pytest.mark.parametrize("seed", [1, 2, 3])
 def test_random_histories(server, seed):
     history = RefreshedHistory(server, f"random-{seed}", seed)
     for count, step in enumerate(history.steps()):

@@ -11,7 +11,7 @@ from tests.support.states.documents import resource, state
 ENCRYPTED = {"serial": 2, "meta": {}, "encrypted_data": "AAAA", "encryption_version": "v0"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_gaps_after_a_move(newest_cluster):
     with (
         newest_cluster.clone() as main,

@@ -12,7 +12,7 @@ from tests.support.servers.service import running_server
 from tests.support.states.documents import ENCRYPTED
 from tests.support.states.histories import History, queue
 
-pytestmark = pytest.mark.variant
+pytestmark = pytest.mark.costly
 
 _OBJECTS = "select state_name, name, attributes, account, first_seen_at from {}"
 
@@ -135,14 +135,7 @@ def _compare(estate, analyst):
     assert analyst.execute(whole.format("inventory_at(now())")).fetchall() == present
 
 
-@pytest.mark.parametrize(
-    ("seed", "is_placed"),
-    [
-        (1, False),
-        pytest.param(2, True, marks=pytest.mark.slow),
-        pytest.param(3, False, marks=[pytest.mark.slow, pytest.mark.costly]),
-    ],
-)
+@pytest.mark.parametrize(("seed", "is_placed"), [(1, False), (2, True), (3, False)])
 def test_every_moment_of_a_random_history(database, seed, is_placed):
     run_kld(database, "workspace", "create", "team")
     environment = run_kld(database, "environment", "create", "team", "prod").strip()

@@ -173,7 +173,7 @@ def test_verify_finds_a_wrong_copy(history, damage, version_no):
     assert problems(history) == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("seed", range(2))
 def test_verify_gives_no_false_alarm(each_service, seed):
     history = RefreshedHistory(each_service, f"verified-{seed}", seed)
@@ -183,7 +183,7 @@ def test_verify_gives_no_false_alarm(each_service, seed):
         assert problems(history) == [], step.__name__
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_another_database_and_a_limited_analyst(database, newest_cluster):
     def rows(place, query, role="postgres"):
         with place.connect(role) as conn:

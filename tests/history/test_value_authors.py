@@ -140,6 +140,7 @@ def test_elements_are_matched_wherever_they_are(story, old, new, expected):
     assert story.select("changes", "resource_changes", "version_no = 2") == [(expected,)]
 
 
+@pytest.mark.costly
 @variant
 def test_a_long_list_with_one_insertion(story):
     story.write("ann", firewall(*range(1, 3000)))

@@ -125,6 +125,7 @@ def settings_of_the_pod(text):
     }
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("file", "read_settings"),
     [

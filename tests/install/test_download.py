@@ -183,6 +183,7 @@ def test_a_package_must_have_a_checksum(downloads, channel):
     assert "no SHA-256 checksum" in failure(downloads)
 
 
+@pytest.mark.costly
 def test_without_a_network_the_message_has_the_systems_command(downloads, monkeypatch):
     monkeypatch.setattr(shutil, "which", lambda name: name == "dnf")
     with socket.socket() as unused:

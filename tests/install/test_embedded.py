@@ -95,6 +95,7 @@ def test_a_server_is_private_and_ends_with_its_use(data_dir: Path, version: int)
         assert not private.stat().st_mode & (stat.S_IRWXO | stat.S_IRGRP | stat.S_IWGRP)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("version", VERSIONS)
 def test_a_folder_keeps_its_version_and_analysts_disturb_nobody(
     data_dir: Path, version: int
@@ -154,6 +155,7 @@ def test_many_start_at_once_on_an_empty_folder(data_dir: Path) -> None:
     assert _server(data_dir) is None
 
 
+@pytest.mark.costly
 def test_a_killed_process_leaves_no_server(data_dir: Path) -> None:
     with _other_process(data_dir) as process:
         server = _server(data_dir)

@@ -84,7 +84,7 @@ def test_a_database_that_cannot_store_all_characters_is_refused(newest_cluster: 
         newest_cluster.execute("drop database ascii")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_many_installers_at_once_end_in_one_installation(bare_cluster: Cluster) -> None:
     async def install_everywhere(*databases: Database) -> list[install.Outcome]:
         targets = [database.conninfo("postgres") for database in databases * 2]
@@ -96,7 +96,7 @@ def test_many_installers_at_once_end_in_one_installation(bare_cluster: Cluster) 
         assert _dump(one) == _dump(two)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_release_may_change_everything_that_only_it_uses(cluster: Cluster) -> None:
     old = _release(
         _function("kl_internal.f(p_a integer)", "integer", "1"),
@@ -214,7 +214,7 @@ def test_the_blocking_session_is_named(database: Database) -> None:
         assert "a value" not in message
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 @pytest.mark.parametrize("source", ["kl.inventory", "kl_internal.tokens"])
 def test_an_open_transaction_does_not_make_the_installer_stop_writers(
     database: Database, source: str
@@ -233,7 +233,7 @@ def test_an_open_transaction_does_not_make_the_installer_stop_writers(
     assert _migrate(database, release).applied == ("9999_test",)
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_the_installer_does_not_wait_for_the_end_of_a_vacuum(database: Database) -> None:
     """Like autovacuum, this session keeps its lock until another one waits for it."""
     release = _with_migration("alter table kl_internal.tokens add note text;")
@@ -251,7 +251,7 @@ def test_the_installer_does_not_wait_for_the_end_of_a_vacuum(database: Database)
         assert upgrade.result().applied == ("9999_test",)
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_reader_cannot_deadlock_with_a_running_migration(database: Database) -> None:
     """It could if it were able to lock one relation, and then had to wait for another."""
     release = _with_migration("""

@@ -57,6 +57,7 @@ def test_who_may_create_roles_needs_no_help(bare_cluster: Cluster, options: str)
             assert settings.fetchone() == ('"$user", public, kl', "10s")
 
 
+@pytest.mark.costly
 def test_the_deployment_page_needs_no_superuser(bare_cluster: Cluster) -> None:
     """The administrator of a managed service, such as RDS, has only these two attributes."""
     bare_cluster.execute("create role administrator login createrole createdb")
@@ -81,6 +82,7 @@ def test_the_deployment_page_needs_no_superuser(bare_cluster: Cluster) -> None:
         bare_cluster.execute("drop database if exists deployed with (force)")
 
 
+@pytest.mark.costly
 def test_the_step_for_dbt_needs_no_superuser(bare_cluster: Cluster) -> None:
     bare_cluster.execute("create role kilolock login createrole")
     page = [block.text for block in blocks(PAGES["docs/query/analyst-roles.md"])]
@@ -97,6 +99,7 @@ def test_the_step_for_dbt_needs_no_superuser(bare_cluster: Cluster) -> None:
             assert conn.execute("select count(*) from analytics.model").fetchone() == (0,)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("options", ["", "createrole"])
 def test_without_rights_the_printed_statements_are_enough(
     bare_cluster: Cluster, options: str
@@ -114,6 +117,7 @@ def test_without_rights_the_printed_statements_are_enough(
         assert _owners(database) == {"kl_owner"}
 
 
+@pytest.mark.costly
 def test_optional_statements_are_advice(bare_cluster: Cluster) -> None:
     with bare_cluster.empty_database() as database:
         _migrate(database, "postgres")
@@ -131,6 +135,7 @@ def test_optional_statements_are_advice(bare_cluster: Cluster) -> None:
         )
 
 
+@pytest.mark.costly
 def test_an_analysts_own_session_compiles_no_queries(bare_cluster: Cluster) -> None:
     with bare_cluster.empty_database() as database:
         bare_cluster.execute(f"alter database {database.name} set jit = on")

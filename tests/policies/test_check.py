@@ -88,6 +88,7 @@ def test_destroying_an_object_of_another_state_fails(server, check):
     assert check({"net": DESTROY_VPC, "copy": forgetting}).exit_code == 0
 
 
+@pytest.mark.costly
 def test_ten_thousand_changes(server, found):
     server.backend("shop").post(queues(a="q9999"))
     changes = [change(f"queue.q{n}", "create", None, f"q{n}") for n in range(10_000)]

@@ -107,6 +107,7 @@ def test_the_reason_of_a_run_elsewhere_is_hidden_from_a_limited_reader(server, n
     assert reason.startswith("the reason is hidden")
 
 
+@pytest.mark.costly
 def test_an_outage_affects_only_its_environment(server, newest_cluster):
     server.call("create_environment", workspace="default", name="far")
     audit = {"environment": "default/far", "policies": [{"name": "names", "statement": TAKEN}]}

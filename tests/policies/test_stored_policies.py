@@ -110,6 +110,7 @@ def test_a_policy_that_fails_has_not_passed(server, check, advisory, status):
         assert check({"app": ADD_JOBS}).exit_code == status
 
 
+@pytest.mark.costly
 def test_a_timeout_affects_no_other_policy(server, kl, monkeypatch):
     monkeypatch.setenv("KL_DATABASE_URL", server.database.conninfo())
     monkeypatch.setenv("KL_QUERY_URL", server.database.conninfo("kl_query"))

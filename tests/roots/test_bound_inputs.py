@@ -62,7 +62,7 @@ def test_a_free_secret_does_not_free_the_tag_beside_it(repository):
     assert "differ from the review, and are free: var.pin" in summary(repository)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_lost_rotation_stops_unless_secrets_are_free(repository):
     repository.root("app", PIN + 'R "a" { input = var.pin }')
     repository.apply(TF_VAR_pin="old")
@@ -78,7 +78,7 @@ def test_bind_secrets_needs_a_review_file(repository):
     assert "-bind-secrets needs -recursive and -out" in repository.plan("-bind-secrets=0", 2).err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("entry", ["var.job", "terraform_data.input.job"])
 def test_an_entry_frees_only_its_input(repository, entry):
     app = """locals { run = { job = var.job, tag = var.tag } }
@@ -180,7 +180,7 @@ def test_an_action_binds_its_variables(repository):
     assert repository.kl(APPLY, TF_VAR_tag="v2").results == APPLIED
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_form_in_which_a_variable_is_given_does_not_matter(repository):
     app = """variable "on" {
           type    = bool

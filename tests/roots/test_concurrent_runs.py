@@ -96,6 +96,7 @@ def test_a_scoped_lock_is_named_with_its_run(repository, app):
     assert "kl unlock" not in planned.err + refused.err
 
 
+@pytest.mark.costly
 def test_the_lock_of_a_killed_run(repository, app, backend):
     repository.plan()
     state = f"{repository.prefix}/app"

@@ -63,7 +63,7 @@ def free_inputs(repository):
     return json.loads(review(repository))["roots"][0].get("free_inputs", {})
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_file_is_bound_if_its_path_follows_from_variables(repository):
     def write_files(text):
@@ -90,7 +90,7 @@ def test_a_file_is_bound_if_its_path_follows_from_variables(repository):
     assert repository.kl(APPLY).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_the_summary_names_each_input_that_is_not_bound(repository):
     install_providers(repository.terraform, "local", "tls")
@@ -120,7 +120,7 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
     assert free_inputs(repository) == others
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_entry_frees_a_file_by_its_path_or_by_its_call(repository):
     entries = ["file:../prod-b", "file(local.path) in terraform_data.local"]
     repository.root("app", FILES)
@@ -179,7 +179,7 @@ def test_an_attribute_of_an_unchanged_resource_is_bound(repository):
     assert repository.kl(APPLY).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_output_that_another_run_has_stored_reaches_no_reader(repository):
     repository.root("up", 'R "a" {}\noutput "image" { value = "${file("../tag")} ${T.a.id}" }')
     repository.root("app", 'READ(up)\nR "a" { input = O.up.image }')
@@ -192,7 +192,7 @@ def test_an_output_that_another_run_has_stored_reaches_no_reader(repository):
     assert done.results["app"] != "applied"
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_output_that_is_unknown_in_one_instance_is_named(repository):
     repository.root("one", 'output "tag" { value = "v1" }')
     repository.apply()
@@ -208,7 +208,7 @@ def test_an_output_that_is_unknown_in_one_instance_is_named(repository):
     assert "data.terraform_remote_state.all.outputs.tag (not evaluated)" in summary(repository)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_deleted_output_has_no_inputs(repository):
     repository.root("app", 'R "a" {}\noutput "notes" { value = file("../notes") }')
     repository.write("notes", "v1")
@@ -228,7 +228,7 @@ def test_the_summary_keeps_a_long_list_of_free_inputs(roots, is_whole):
     assert ("secret_99" in text) == is_whole
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_destroy_time_provisioner_binds_its_files(repository):
     def provisioner(name):
         return f'provisioner "local-exec" {{\nwhen = destroy\ncommand = file("../{name}")\n}}\n'

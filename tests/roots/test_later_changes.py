@@ -82,6 +82,7 @@ def test_a_rollback_counts_even_after_a_later_refresh(reviewed):
     assert ", rollback, " in reviewed.kl(APPLY, 1).table["app"][1]
 
 
+@pytest.mark.costly
 def test_other_objects_and_bookkeeping_do_not_count(reviewed):
     bookkeeping = rules('"office"\nlifecycle { create_before_destroy = true }\n', "2")
     apply_between(reviewed, bookkeeping.replace("{ input", "{\ninput", 1))
@@ -90,11 +91,13 @@ def test_other_objects_and_bookkeeping_do_not_count(reviewed):
     assert reviewed.kl(APPLY).table == {"app": ("applied", "1 to update")}
 
 
+@pytest.mark.costly
 def test_a_change_that_another_run_has_made_already_stops_nothing(reviewed):
     apply_between(reviewed, rules('"vpn"'))
     assert "were already applied" in reviewed.kl(APPLY).err
 
 
+@pytest.mark.costly
 def test_a_move_counts_only_with_a_change(repository):
     repository.root("app", 'R "a" { input = 1 }\nR "c" { input = 1 }')
     repository.apply()
@@ -105,6 +108,7 @@ def test_a_move_counts_only_with_a_change(repository):
     assert ") changed terraform_data.d; this" in repository.kl(APPLY, 1).table["app"][1]
 
 
+@pytest.mark.costly
 def test_a_state_that_was_created_since_counts(repository):
     review(repository, 'R "a" { input = 1 }')
     apply_between(repository, 'R "a" { input = "theirs" }')
@@ -122,7 +126,7 @@ def test_a_preview_is_guarded(repository):
     assert repository.kl(APPLY, 1).results == {"net": "applied", "app": "stopped"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_later_change_of_an_output_stops_the_apply(repository):
     repository.root("app", 'output "v" { value = "first" }')
     repository.apply()

@@ -57,7 +57,7 @@ def test_a_generic_type_counts_by_its_kind_of_object(path, expected):
     assert sees("restapi_object", {"path": "/images"}, created=[created]) is expected
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_failed_lookup_names_the_root_that_creates_such_an_object(repository):
     install_providers(repository.terraform, "local")
     repository.root("net", 'resource "local_file" "a" {\nfilename = "../a"\ncontent = 1\n}')

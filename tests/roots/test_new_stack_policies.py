@@ -225,7 +225,7 @@ def test_an_unknown_value_in_a_dynamic_block_stops(repository, service):
     assert f"aws_instance.a in {repository.prefix}/empty" not in printed
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_advice_of_a_stop_leads_to_the_apply(repository, service):
     supplier = 'R "access" { input = "private" }\n'
     reader = 'R "logs" { input = T.access.output }'
@@ -261,7 +261,7 @@ def test_a_saved_plan_is_traced_in_its_own_files(repository, service, planned, c
     assert ("cannot read input.value.key_id" in printed) == bool(code)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_preview_is_not_stopped_for_what_its_apply_will_know(repository, service):
     repository.root("a", 'R "a" { input = "private" }\noutput "o" { value = T.a.output }')
     repository.root("b", 'READ(a)\nR "b" { input = O.a.o }')

@@ -28,7 +28,7 @@ def test_an_old_value_does_not_show_the_secret_that_it_came_from(repository):
     assert leaked(repository, "kiwi") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_old_value_does_not_show_a_part_of_a_secret(repository):
     repository.root(
         "vault",
@@ -120,7 +120,7 @@ def test_an_attribute_is_bound_once_its_secret_is_moved_out(repository):
     assert repository.kl(APPLY, 1, TF_VAR_tag="latest").results == {"app": "stopped"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_password_that_ignore_changes_keeps_is_found_in_its_readers(repository):
     repository.root("vault", VAULT.replace("kiwi", "WinterGarden7"))
     app = """READ(vault)

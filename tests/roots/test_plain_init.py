@@ -101,6 +101,7 @@ def test_a_failed_init_leaves_no_link(repository):
     assert os.access(plugin_of(installed(repository)), os.X_OK)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("downloads")
 def test_a_configured_cache_is_linked_as_by_terraform(repository, tmp_path):
     plan(repository, TF_PLUGIN_CACHE_DIR=str(tmp_path / "own"))

@@ -112,7 +112,7 @@ def test_a_file_that_a_fresh_checkout_lacks_is_no_drift(repository, tmp_path):
     assert "local_file.relative (content changed outside" in repository.plan("-refresh").err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_plan_that_keeps_stored_drift_may_edit_the_same_attribute(repository):
     blocks = [
         'R "list" { input = tolist(["first", "ops"]) }',

@@ -174,7 +174,7 @@ def test_an_unreviewed_change_stops_its_root_and_the_readers(repository, file):
     assert "not in this checkout and not applied: net" in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_apply_has_the_variables_of_the_plan(repository, file):
     repository.root("a", 'variable "v" { default = "default" }\noutput "v" { value = var.v }')
     repository.write("a/given.tfvars", 'v = "given"')

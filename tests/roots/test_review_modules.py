@@ -38,7 +38,7 @@ def test_only_the_reviewed_release_of_a_module_is_applied(repository):
     assert [path.name for path in repository.top.glob("deployed-*")] == ["deployed-v1"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_release_without_the_reviewed_changes_is_no_success(repository):
     repository.root("app", git_module(repository, 'R "a" {}'))
     repository.plan(PLAN)

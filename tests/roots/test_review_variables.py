@@ -96,7 +96,7 @@ def test_a_preview_needs_its_variables_but_an_unchanged_root_does_not(repository
     assert done.results == {"app": "applied", "reader": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_review_that_needs_no_variable_lists_none(repository):
     repository.root("app", SERVICE)
     repository.plan("-var tag=latest -out ../review.json")
@@ -105,7 +105,7 @@ def test_a_review_that_needs_no_variable_lists_none(repository):
     assert repository.kl(APPLY).results == {"app": "applied"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_root_needs_its_variable_file_only_if_it_has_changes(repository):
     repository.root("app", SERVICE)
     repository.root("idle", TAG + 'R "a" {}')

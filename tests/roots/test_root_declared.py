@@ -74,7 +74,7 @@ def test_a_second_table_takes_the_address_out_of_the_data_directory(repository):
     assert repository.plan().planned == set()
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_selected_workspace(repository):
     declare(repository, "prod")
     selection = repository.top / "app/.terraform/environment"
@@ -203,7 +203,7 @@ def test_env_sets_the_address_and_the_variables_together(repository, keys):
     assert "repeat-kl-env-here" in done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_state_of_kl_env_does_not_follow_into_another_directory(repository):
     declare(repository, "dev", "prod")
     repository.write("other/main.tf", EMPTY)
@@ -222,7 +222,7 @@ def test_the_state_of_kl_env_does_not_follow_into_another_directory(repository):
     assert shell(repository, script).out.split() == ["prod", *["1"] * 7, "prod", "[]"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_notice_names_the_state_if_init_has_overridden_the_block(repository):
     repository.root("app")
     prefix = repository.prefix
@@ -297,7 +297,7 @@ def test_init_waits_for_the_users_of_a_shared_data_directory(repository):
     assert process.returncode == 0, rest
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_shell_fails_once_its_data_directory_records_another_state(repository):
     declare(repository, "prod")
     (repository.top / ".kl.toml").rename(repository.top / "only-prod")

@@ -58,12 +58,14 @@ def test_a_root_is_kept_until_its_unselected_reader_is_destroyed(applied):
     assert applied.kl("apply -recursive review.json").results == {"net": "applied"}
 
 
+@pytest.mark.costly
 def test_a_reader_in_another_repository_needs_the_override(applied):
     shutil.rmtree(applied.top / "web")
     assert f"read by the state {applied.prefix}/web" in applied.kl(DESTROY, 1).table["net"][1]
     assert applied.kl(f"{DESTROY} -ignore-other-states").results == {"net": "applied"}
 
 
+@pytest.mark.costly
 def test_a_failed_reader_keeps_a_root_that_only_its_state_still_reads(applied):
     root(applied, "web")
     assert applied.listed("-destroy")["net"]["after"] == ["web"]
@@ -74,6 +76,7 @@ def test_a_failed_reader_keeps_a_root_that_only_its_state_still_reads(applied):
     assert "must first stop using" not in done.err
 
 
+@pytest.mark.costly
 def test_roots_that_read_each_other_are_kept(applied):
     root(applied, "net", "READ(web)")
     done = applied.kl(DESTROY, 1)
@@ -114,6 +117,7 @@ def test_an_unsaved_first_apply_is_not_taken_for_an_empty_root(repository):
     assert "kl has not checked whether old" in done.err
 
 
+@pytest.mark.costly
 def test_a_pending_move_does_not_hide_that_another_state_manages_an_object(repository, service):
     repository.root("net", 'R "a" {}')
     repository.kl("apply -recursive -auto-approve")
@@ -123,6 +127,7 @@ def test_a_pending_move_does_not_hide_that_another_state_manages_an_object(repos
     assert "also manages" in repository.kl(DESTROY, 1).table["net"][1]
 
 
+@pytest.mark.costly
 def test_a_stored_lookup_of_another_state_needs_the_override(repository, service):
     root(repository, "net")
     repository.kl("apply -recursive -auto-approve")

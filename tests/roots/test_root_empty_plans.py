@@ -77,6 +77,7 @@ def test_a_refresh_is_stored(repository, service, deleted, stored):
     assert [each["name"] for each in resources] == stored
 
 
+@pytest.mark.costly
 def test_the_empty_plan_of_a_scope_writes_nothing(repository, service):
     """Nobody approves it, so it must not go on to compute the outputs."""
     install_providers(repository.terraform, "local")

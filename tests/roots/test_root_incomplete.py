@@ -45,7 +45,7 @@ def test_a_root_without_a_preview_shows_its_own_changes(repository, summary):
     assert "its review was incomplete" in done.table["app"][1]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_mistake_in_a_root_without_a_preview_still_fails(repository):
     repository.root("net", 'R "a" {}\noutput "id" { value = T.a.id }')
@@ -123,7 +123,7 @@ def test_lookups_behind_declarations_and_unknown_addresses(repository):
     assert repository.plan().results == {"net": "changes"} | incomplete
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_reader_with_an_unknown_address_and_no_preview_is_incomplete(repository):
     repository.root("net", 'output "v" { value = 1 }')
     repository.root("dns", 'output "v" { value = 1 }')

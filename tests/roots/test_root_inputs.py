@@ -135,7 +135,7 @@ def test_only_the_file_that_terraform_reads_ends_the_skip(repository):
     assert "1 to update" in repository.plan().out
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_downloaded_module_must_not_look_for_files_of_the_root(repository):
     text = 'variable "key" { default = "hunter2" }\nR "a" { input = can(file(var.key)) }'
     repository.root("app", git_module(repository, text))

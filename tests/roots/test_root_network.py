@@ -15,6 +15,7 @@ from tests.support.servers.service import running_server
 pytestmark = pytest.mark.slow
 
 
+@pytest.mark.costly
 def test_calls_before_and_between_roots_leave_the_main_process_untouched(repository, tmp_path):
     repository.root("a", 'output "v" { value = 1 }')
     repository.root("b", 'READ(a)\noutput "v" { value = O.a.v }')
@@ -24,6 +25,7 @@ def test_calls_before_and_between_roots_leave_the_main_process_untouched(reposit
     assert len(trace.processes()) >= 4  # each root, and a delegate before it
 
 
+@pytest.mark.costly
 def test_certificates_are_checked(repository, service, tmp_path):
     with running_server(service.database, **self_signed(tmp_path)) as server:
         repository.url = server.url

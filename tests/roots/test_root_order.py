@@ -13,6 +13,7 @@ def output_of(repository, service, name):
     return service.backend(f"{repository.prefix}/{name}").get().json()["outputs"]["v"]["value"]
 
 
+@pytest.mark.costly
 def test_a_reader_in_a_downloaded_module_runs_after_its_upstream_root(repository, service):
     repository.root("net", 'output "v" { value = "one" }')
     repository.write(".source/main.tf", 'READ(net)\noutput "v" { value = O.net.v }')
@@ -88,7 +89,7 @@ def test_a_cycle_of_declarations_is_an_error_except_for_a_refresh(repository):
     repository.kl("refresh -recursive")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_cycle_with_errors_can_end_before_a_root_that_it_reads(repository):
     table = '[[root]]\ndirectory = "{}"\nafter = ["{}"]\n'
     repository.root("net", 'output "v" { value = 1 }')
@@ -146,6 +147,7 @@ def test_a_root_is_not_skipped_after_an_earlier_one_wrote_its_file(repository, s
     assert output_of(repository, service, "app") == "two"
 
 
+@pytest.mark.costly
 def test_an_unknown_address_in_a_downloaded_module_goes_last(repository, service):
     repository.write(
         ".source/main.tf",

@@ -108,7 +108,7 @@ def test_a_policy_sees_no_planned_secret_of_an_upstream_root(repository, service
     assert secret not in summary + done.out + done.err
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique")
 def test_every_way_to_apply_one_root_is_checked(repository, service):
     repository.root("a", ORDERS)
@@ -134,7 +134,7 @@ def test_without_policies_no_plan_is_shown_as_json(repository):
     assert repository.apply().runs == {"a": ["init", "plan", "apply"]}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not on PATH")
 @pytest.mark.usefixtures("unique")
 @pytest.mark.parametrize("repository", ["tofu"], indirect=True)
@@ -162,7 +162,7 @@ def unique_once_known(repository, service):
         yield
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique_once_known")
 def test_the_summary_of_an_apply_names_the_violations_that_it_added(repository, tmp_path):
     repository.root("a", f"{ORDERS}\n{LATE_COPY}")
@@ -171,7 +171,7 @@ def test_the_summary_of_an_apply_names_the_violations_that_it_added(repository, 
     assert (tmp_path / "apply.md").read_text().replace("\\", "").count(ADDED) == 1
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.usefixtures("unique_once_known")
 @pytest.mark.parametrize("line", ["apply saved", "apply -f copy.tf -auto-approve"])
 def test_a_failed_apply_names_the_violations_that_it_added(repository, line):

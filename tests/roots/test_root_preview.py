@@ -149,7 +149,7 @@ def test_readers_that_fail_or_are_incomplete(repository):
     assert "last" not in done.planned
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_downloaded_module_reads_another_output_of_a_known_state(repository):
     repository.root("net", 'output "a" { value = "a" }\noutput "b" { value = "one" }')
     repository.write(".source/main.tf", 'READ(net)\nR "b" { input = O.net.b }')

@@ -26,7 +26,7 @@ def fresh_checkout(repository):
     return prepare
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_state_of_opentofu_selects_opentofu(repository, fresh_checkout):
     fresh_checkout("tofu")
     done = repository.client(KL_IAC_BIN="").attempt(*APPLY)
@@ -43,7 +43,7 @@ def test_a_directory_of_opentofu_stops_at_a_state_of_terraform(repository, fresh
     repository.client(KL_IAC_BIN="tofu")(*APPLY)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_one_apply_without_a_change_converts_a_state(repository, fresh_checkout):
     fresh_checkout("terraform")
     repository.edit("app/main.tf", "2", "1")

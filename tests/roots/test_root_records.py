@@ -58,6 +58,7 @@ def test_a_failed_run_is_recorded_and_announced(repository, backend, chat):
     assert rest == ["Not run: app", f"Job: {JOB}"]
 
 
+@pytest.mark.costly
 def test_stopped_roots_have_the_reasons_of_the_table(repository, backend, chat):
     repository.root("edited", 'R "a" { input = 1 }')
     repository.root("grown", 'variable "n" { default = 1 }\nR "a" { count = var.n }')
@@ -71,6 +72,7 @@ def test_stopped_roots_have_the_reasons_of_the_table(repository, backend, chat):
     assert texts[0].startswith("kl apply was stopped\n")
 
 
+@pytest.mark.costly
 def test_a_skipped_root_has_no_row_and_a_success_no_message(repository, backend, chat):
     repository.root("a", 'R "a" {}')
     url, texts = chat
@@ -90,6 +92,7 @@ def test_a_key_from_another_state_is_masked(repository, backend):
     )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("scope", ["", "-f main.tf"])
 def test_a_stale_plan_is_stopped_and_no_failed_apply(repository, backend, chat, scope):
     initialized(repository, 'R "a" {}')
@@ -126,6 +129,7 @@ def test_an_unreadable_review_file_is_announced(repository, chat):
     assert texts[0].startswith("kl apply failed; the log of this job says why")
 
 
+@pytest.mark.costly
 def test_a_root_whose_plan_became_stale_is_stopped(repository, backend):
     repository.root("a", 'R "a" { input = 1 }')
     repository.apply()
@@ -141,6 +145,7 @@ def test_a_root_whose_plan_became_stale_is_stopped(repository, backend):
     assert recorded(backend, "result") == [("applied",), ("stopped",)]
 
 
+@pytest.mark.costly
 def test_a_failed_destruction_records_its_address(repository, backend):
     fails = 'provisioner "local-exec" {\nwhen = destroy\ncommand = "exit 3"\n}'
     initialized(repository, f'R "a" {{\n{fails}\n}}\nR "b" {{}}')
@@ -150,7 +155,7 @@ def test_a_failed_destruction_records_its_address(repository, backend):
     assert recorded(backend, "failed_addresses") == [(["terraform_data.a"],)]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_prevent_destroy_names_its_address(repository, service):
     repository.root("app", 'R "a" {\ntriggers_replace = 1\nlifecycle { prevent_destroy = true }\n}')
@@ -161,7 +166,7 @@ def test_prevent_destroy_names_its_address(repository, service):
     assert service.rows(query, state=f"{repository.prefix}/app") == [("terraform_data.a",)]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_refused_removal_is_stopped_and_no_failed_apply(repository, service):
     repository.root("app", 'R "a" {}\nR "b" {}')
     repository.apply()

@@ -6,12 +6,11 @@ import pytest
 
 from tests.support.modules.scoped_plans import install_providers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 REFRESH = "Refreshing state"
 
 
-@pytest.mark.costly
 def test_an_apply_skips_a_root_only_after_its_objects_were_read(repository):
     install_providers(repository.terraform, "random")
     repository.root("app", 'resource "random_pet" "a" {}')
@@ -42,7 +41,6 @@ def test_the_apply_refreshes_if_its_review_did(repository, refreshes):
     assert (REFRESH in repository.kl(f"apply -recursive {review}").out) == refreshes
 
 
-@pytest.mark.costly
 def test_drift_that_only_a_preview_has_seen_is_applied(repository):
     install_providers(repository.terraform, "local")
     repository.root("net", 'output "v" { value = 1 }')
@@ -61,7 +59,6 @@ def test_drift_that_only_a_preview_has_seen_is_applied(repository):
     assert (repository.top / "app/F").read_text() == "x"
 
 
-@pytest.mark.costly
 def test_an_object_that_is_deleted_by_hand_and_in_the_code_leaves_the_state(repository):
     install_providers(repository.terraform, "local")
     gone = 'resource "local_file" "f" {\nfilename = upper("f")\ncontent = "x"\n}\n'

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.processes.waiting import wait_for
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 
 class Front:
@@ -80,7 +80,6 @@ def _kl_in(repository, directory):
     return replace(client, program=(client.program[0], f"-chdir={repository.top / directory}"))
 
 
-@pytest.mark.costly
 def test_every_call_of_an_apply_outlives_a_gateway_error(repository, front):
     calls = []
 
@@ -126,7 +125,6 @@ def test_an_apply_outlives_a_refused_connection(repository, front, scope):
     assert "cannot" not in done.out
 
 
-@pytest.mark.costly
 def test_records_that_cannot_be_stored_fail_no_root(repository, front):
     failed = set()
 

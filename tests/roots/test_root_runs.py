@@ -133,7 +133,7 @@ def test_a_root_of_unknown_order_goes_last(repository, service):
     assert stored(service, repository, "a") == {"v": "one"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_sigterm_lets_terraform_end_in_order(repository, service):
     waits = 'provisioner "local-exec" { command = "touch ../started; exec tail -f /dev/null" }'
     repository.root("a", f'R "a" {{\n{waits}\n}}')
@@ -157,7 +157,7 @@ def test_no_root_starts_after_a_signal_for_a_child(repository, signalled):
     assert repository.apply("-jobs=1", 1).results == {"a": "failed", "b": "not run"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize("command", ["init", "plan"])
 @pytest.mark.real_executables
 def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository, service, command):
@@ -175,7 +175,7 @@ def test_nothing_is_applied_after_an_interrupt_that_terraform_misses(repository,
     assert (log.read_text().split()[-1], stored(service, repository, "a")) == (command, None)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_summary_fits_into_a_comment():
     changes = [ChangeRecord(f"terraform_data.größe[{n}]", ("create",)) for n in range(500)]
     outcomes = {

@@ -48,7 +48,7 @@ def _plans(done):
     return done.runs["app"].count("plan")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_one_plan_proves_the_account_and_an_empty_one_stops_the_apply(repository):
     _settled(repository, item("a"), item("b"))
     done = repository.plan("-refresh -explain")

@@ -32,8 +32,8 @@ def test_a_root_is_skipped_until_an_input_or_its_state_changes(repository, servi
     assert reason() == "its state changed"
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
-@pytest.mark.variant
 def test_every_input_ends_the_skip(repository, service):
     repository.write("modules/m/main.tf", 'R "a" { input = file("${path.module}/data.txt") }')
     repository.write("modules/m/data.txt", "one")
@@ -127,7 +127,7 @@ def test_roots_that_are_never_skipped(repository):
     assert repository.listed("-changed")["unlocked"]["reason"] == reasons["unlocked"]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_project_file_keeps_the_always_plan_above_it(repository):
     repository.root("a", 'R "a" {}')
     repository.write("a/.kl.toml", "skip_unedited = true")
@@ -391,7 +391,7 @@ def test_a_reader_with_data_sources_is_planned_with_an_edited_root_of_its_cycle(
     assert repository.plan().planned == {"a", "z"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_templatestring_may_read_files_only_in_opentofu(repository):
     repository.root("a", 'locals { text = "a" }\nR "a" { input = templatestring(local.text, {}) }')
@@ -400,7 +400,7 @@ def test_templatestring_may_read_files_only_in_opentofu(repository):
     assert bool(repository.plan().planned) == ("tofu" in repository.terraform.program[0])
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_plan_without_a_refresh_confirms_no_address_of_a_provider(repository):
     install_providers(repository.terraform, "restapi")
     with running_rest_cloud() as cloud:

@@ -56,6 +56,7 @@ def test_a_waiting_root_is_applied_only_after_a_second_review(repository, review
     assert repository.kl(f"apply -recursive {review}").results == {"app": "applied"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "text",
     [
@@ -70,6 +71,7 @@ def test_a_root_that_is_invalid_in_itself_fails_the_review(repository, review, t
     assert repository.plan(f"-out {review}", 1).results == {"base": "changes", "app": "failed"}
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("review")
 def test_a_variable_that_fails_its_validation_fails_the_review(repository):
     rule = 'validation {\ncondition = var.size != "xl"\nerror_message = "Too large."\n}'
@@ -78,6 +80,7 @@ def test_a_variable_that_fails_its_validation_fails_the_review(repository):
     assert repository.plan(code=1).results == {"base": "changes", "app": "failed"}
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("found", "given", "code", "result"),
     [("yes", "no", 0, "incomplete"), ("no", "mistyped", 1, "failed")],
@@ -99,6 +102,7 @@ def test_a_root_waits_only_if_the_failed_argument_reads_a_lookup(
     assert done.results == {"base": "changes", "app": result}
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("review")
 def test_a_root_waits_for_a_file_that_an_upstream_apply_may_write(repository):
     repository.root(
@@ -107,6 +111,7 @@ def test_a_root_waits_for_a_file_that_an_upstream_apply_may_write(repository):
     assert repository.plan().results == {"base": "changes", "app": "incomplete"}
 
 
+@pytest.mark.costly
 def test_a_failure_without_an_upstream_change_fails_the_review(repository, review):
     repository.root("app", APP)
     assert repository.plan(f"-exclude base -out {review}", 1).results == {"app": "failed"}

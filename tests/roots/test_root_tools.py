@@ -69,6 +69,7 @@ def test_an_errored_plan_fails_without_a_message_or_an_exit_code(repository):
     assert repository.plan(code=1).table == {"a": ("failed", "the plan failed")}
 
 
+@pytest.mark.costly
 def test_a_reported_error_stores_no_receipt(repository):
     repository.root("a", NODES)
     repository.apply()
@@ -154,6 +155,7 @@ def test_init_follows_a_link_and_a_computed_source(repository):
     assert '"one" -> "three"' in repository.plan().out
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(("text", "code"), [("", 0), ("{", 1)])
 def test_a_damaged_module_manifest(repository, text, code):
     repository.root("a", 'R "a" {}')
@@ -241,6 +243,7 @@ def test_an_encrypted_plan_has_previews(repository):
     assert done.table["app"] == ("changes", "1 to create (preview after net)")
 
 
+@pytest.mark.costly
 @pytest.mark.opentofu
 def test_a_release_from_the_future_has_previews(repository, tmp_path):
     real = Path(repository.terraform.program[0])

@@ -399,6 +399,7 @@ def test_a_saved_plan_of_one_instance_settles_no_move(repository):
     assert "were moved to" in inside(repository, "a", "apply -auto-approve", 1).err
 
 
+@pytest.mark.costly
 def test_a_pending_import_in_a_cycle_stops_the_destruction(repository):
     each = 'resource "terraform_data" "db" { for_each = O.a.ids }\n'
     each += "import {\nfor_each = O.a.ids\nto = terraform_data.db[each.key]\nid = each.value\n}"

@@ -51,6 +51,7 @@ def test_noise_beside_drift_costs_no_further_plan(app):
     assert app.left_by_plans() == {"a"}
 
 
+@pytest.mark.costly
 def test_a_plan_runs_no_program(app):
     witness = app.disk / "ran"
     program = json.dumps(["sh", "-c", f"touch {witness}; echo '{{}}'"])

@@ -208,6 +208,7 @@ def test_drift_in_an_encrypted_plan_reaches_its_dependents(app):
     app.repository.plain("app", "plan", "-refresh=false", "-detailed-exitcode")
 
 
+@pytest.mark.costly
 def test_an_apply_that_recreates_a_kept_object_ends_its_finding(app):
     app.create(item("only"))
     (app.disk / "only.json").unlink()
@@ -218,6 +219,7 @@ def test_an_apply_that_recreates_a_kept_object_ends_its_finding(app):
     assert app.drift() == {}
 
 
+@pytest.mark.costly
 def test_a_refresh_finds_what_a_plain_apply_has_stored(app):
     app.create(item("opened"), item("adopted"))
     app.kl("refresh")

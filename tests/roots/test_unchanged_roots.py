@@ -57,7 +57,7 @@ def _change_an_upstream_output(repository):
     repository.edit("base/main.tf", "second", "first")
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "change", [_edit_a_file, _set_a_variable, _change_the_state, _change_an_upstream_output]
 )
@@ -69,14 +69,14 @@ def test_a_change_since_the_review_is_planned_and_stopped(applied, scope, change
     assert done.results == {"idle": "stopped"}
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_an_upstream_change_that_keeps_the_outputs_needs_no_plan_of_its_reader(applied, scope):
     applied.edit("base/main.tf", '"old" }', '"new" }\noutput "unread" { value = 1 }')
     applied.kl(f"plan -recursive {scope} {REVIEW}")
     assert applied.kl(APPLY).planned == {"base", "edited"}
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_root_that_no_plan_may_skip_is_planned_by_the_apply(repository):
     repository.root(
         "idle", 'R "name" { input = "notes.txt" }\nR "a" { input = file(T.name.input) }'
@@ -101,13 +101,13 @@ def with_data_source(repository):
     return repository
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_root_with_a_data_source_is_skipped_without_an_upstream_change(with_data_source):
     with_data_source.plan(REVIEW)
     assert with_data_source.kl(APPLY).planned == set()
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_data_sources_are_read_again_after_an_upstream_change_in_every_attempt(with_data_source):
     with_data_source.edit("base/main.tf", "old", "new")
     with_data_source.plan(REVIEW)
@@ -115,7 +115,7 @@ def test_data_sources_are_read_again_after_an_upstream_change_in_every_attempt(w
     assert "idle" in with_data_source.kl(APPLY).planned
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_root_in_a_cycle_is_skipped_if_the_outputs_that_it_reads_stay(repository):
     output = 'output "name" { value = "first" }\n'
     for name in "ab":
@@ -129,7 +129,7 @@ def test_a_root_in_a_cycle_is_skipped_if_the_outputs_that_it_reads_stay(reposito
     assert repository.kl(APPLY).planned == {"b"}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_apply_stores_the_drift_that_an_empty_plan_has_found(repository):
     app = App(repository)
     app.create(item("a"))
@@ -139,7 +139,7 @@ def test_the_apply_stores_the_drift_that_an_empty_plan_has_found(repository):
     assert app.drift() == {"a": ("changed", "policy")}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_root_is_stopped_if_its_object_has_gone_with_an_upstream_one(repository, scope):
     app = App(repository)
     database = 'R "database" { triggers_replace = "old" }\noutput "name" { value = "shop" }'

@@ -55,7 +55,7 @@ def test_a_secret_is_followed_through_a_root_that_passes_it_on(repository):
     assert leaked(repository, "kiwi") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_all_outputs_of_another_backend_are_secret(repository):
     outputs = {"pin": {"value": "kiwi", "type": "string"}}
     document = {"version": 4, "serial": 1, "lineage": "old", "outputs": outputs}
@@ -145,7 +145,7 @@ def test_an_identifier_shows_unless_it_is_made_of_the_secret(repository):
     assert leaked(repository, "kiwi") == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_value_beside_a_sensitive_element_is_shown_and_bound(repository):
     settings = '[{ value = var.tag }, { value = sensitive("kiwi") }]'
     repository.root("app", TAG + f'R "a" {{ input = {{ set = {settings} }} }}')
@@ -209,7 +209,7 @@ def test_a_skipped_root_passes_on_secrets_through_modules_and_templates(reposito
     assert "has input = (sensitive value) instead of null" in detail
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_only_a_constant_key_separates_a_value_from_a_secret(repository):
     repository.root("vault", VAULT)
     app = """READ(vault)
@@ -257,7 +257,7 @@ def test_a_variable_that_is_named_like_a_secret_is_masked_wherever_it_goes(repos
     assert "unpack" not in review(repository)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_checksum_of_a_secret_with_a_neutral_name_is_masked_downstream(repository):
     app = """variable "login" { default = "winter" }
         R "holder" { input = sensitive(var.login) }

@@ -65,7 +65,7 @@ def committed(repository):
     return repository
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_squash_merge_ends_the_warning_of_a_revert(committed):
     committed.edit("a/main.tf", "1", "2")
     shell(committed.top, f"git checkout -qb hotfix; {COMMIT} hotfix")

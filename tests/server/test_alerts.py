@@ -76,7 +76,7 @@ def test_each_status_has_its_alert_and_a_manual_lock_has_none(tmp_path):
     _assert_alerts(tmp_path, {lock.format("terraform"): 0}, ['alertname="KilolockForgottenLock"'])
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_server_exports_what_the_doctor_finds(newest_cluster):
     with newest_cluster.clone() as database, database.connect("postgres") as admin:
         put(database, "prod", state(1, resource("a")))

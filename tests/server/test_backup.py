@@ -119,6 +119,7 @@ def test_a_restore_locks_every_state(kld, migrated, tmp_path):
             assert server.rows("select from kl.holders where not waits") == []
 
 
+@pytest.mark.costly
 def test_a_manual_lock_moves_with_its_environment(migrated):
     """The outdated copies in a restored main database are locked, and must still make way."""
     put(migrated, "kept", state(1))
@@ -128,6 +129,7 @@ def test_a_manual_lock_moves_with_its_environment(migrated):
         assert "kl lock: why" in server.backend("kept").lock(lock_info("run")).json()["ID"]
 
 
+@pytest.mark.costly
 def test_a_backup_of_the_oldest_postgresql_opens_in_the_newest(kld, newest_cluster, tmp_path):
     """The newest pg_dump writes it, and may not know what a later minor release has added."""
     file = str(tmp_path / "all.dump")
@@ -177,6 +179,7 @@ def test_a_server_moves_into_a_folder(kld: Kld, migrated: Database, tmp_path: Pa
             assert kld("backup", str(file), *data)[0] == 0
 
 
+@pytest.mark.costly
 def test_what_cannot_be_saved_or_restored(kld: Kld, migrated: Database, tmp_path: Path) -> None:
     file = tmp_path / "all.dump"
     file.write_text("yesterday")

@@ -68,7 +68,7 @@ def test_fillers_work_in_parallel_until_terraform_waits(database, monkeypatch):
     asyncio.run(serve())
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_a_timeout_says_how_far_the_rebuild_is(database):
     put(database, "done", state(1, resource("a")))
     put(database, "waiting", state(1, resource("a"), resource("b")))

@@ -100,7 +100,7 @@ def test_a_moved_output_stays_masked(backend, network):
     assert backend.rows(query) == [("login", "(sensitive value)")]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_queries_see_the_outputs_of_slices_in_another_database(database):
     run_kld(database, "workspace", "create", "acme")
     far = run_kld(database, "environment", "create", "acme", "far").strip()

@@ -149,6 +149,7 @@ def test_only_a_terminal_gets_the_headings_of_a_list(
     assert headings.index("STATUS") == row.index("last used never")
 
 
+@pytest.mark.costly
 def test_migrate_says_what_it_did(run: Run, newest_cluster: Cluster) -> None:
     with newest_cluster.empty_database() as database:
         url = database.conninfo("postgres")
@@ -168,6 +169,7 @@ def test_psql_makes_no_database(run: Run, tmp_path: Path) -> None:
     assert not (tmp_path / "data").exists()
 
 
+@pytest.mark.costly
 def test_the_embedded_database_is_shared_and_stops_with_the_last_server(run: Run) -> None:
     with short_folder() as folder:
         data = str(folder / "data")

@@ -119,6 +119,7 @@ def test_what_ends_soon_or_is_too_old(doctor: Doctor, migrated: Database) -> Non
     assert place["command"] == "kld environment place default/default --database-url URL"
 
 
+@pytest.mark.costly
 def test_a_disk_that_is_almost_full(
     doctor: Doctor, newest_cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

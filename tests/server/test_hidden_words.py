@@ -238,7 +238,7 @@ def test_an_exemption_unmasks_no_secret(database):
     assert shown == ({"env": {"DB_PASSWORD": MASK}},)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_word_in_another_database(newest_cluster):
     user = block("aws_instance", {"id": "i", "script": f"unseal {KEY}", "role": ROLE})
     role = block("aws_iam_role", {"id": ROLE, "name": ROLE})

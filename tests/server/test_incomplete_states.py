@@ -279,7 +279,7 @@ def test_pages_tell_a_hidden_value_from_a_secret(newest_cluster: Cluster) -> Non
         assert "kl provider import" in text
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_states_in_another_database_count(newest_cluster: Cluster) -> None:
     with (
         newest_cluster.clone() as main,

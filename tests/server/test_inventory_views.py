@@ -144,7 +144,7 @@ def test_a_refresh_only_adds_to_the_outputs_that_are_read(backend):
     assert rows(backend, "remote_state_reads", columns) == [(["zone"], "apply")]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_query_names_the_states_without_a_record_or_a_refresh(newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as server:
         backend = server.backend("app")

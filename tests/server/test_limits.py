@@ -47,6 +47,7 @@ def nested(value, levels=900):
     return '{"a":[' * (levels // 2) + value + "]}" * (levels // 2)
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     "value",
     [
@@ -54,11 +55,7 @@ def nested(value, levels=900):
         pytest.param(lambda n: f'"\\u0000{"<" * 4_200_000}{n}"', id="large"),
         pytest.param(lambda n: f'"{n * 500_000}"', id="long"),
         pytest.param(lambda n: json.dumps(nested(n, 4000)), id="deep in a string"),
-        pytest.param(
-            lambda n: "[" + ",".join([f'{{"a":{n}}}'] * 10_000) + "]",
-            id="wide",
-            marks=pytest.mark.costly,
-        ),
+        pytest.param(lambda n: "[" + ",".join([f'{{"a":{n}}}'] * 10_000) + "]", id="wide"),
     ],
 )
 def test_every_reader_copes(server, backend, value):

@@ -59,6 +59,7 @@ def test_pages_list_each_state_once(estate):
     assert sorted(first[1:] + second) == names
 
 
+@pytest.mark.costly
 def test_sorting_covers_all_pages_and_keeps_the_filters(estate):
     newest_first = [name(no) for no in reversed(range(STATES))]
     pages = listed(estate, "/ui?sort=-refreshed")
@@ -68,6 +69,7 @@ def test_sorting_covers_all_pages_and_keeps_the_filters(estate):
     assert listed(estate, "/ui?sort=-drift") == listed(estate, "/ui")  # ties are in name order
 
 
+@pytest.mark.costly
 def test_drift_is_paginated_and_filtered(estate):
     names = sorted(map(name, range(STATES)))
     assert listed(estate, "/ui/drift") == [names[:50], names[50:100], names[100:]]

@@ -64,7 +64,7 @@ def test_the_page_survives_a_search_that_times_out(newest_cluster):
             assert "The search took too long" in page(server, "s")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_users_in_another_database(newest_cluster):
     with (
         newest_cluster.clone() as main,

@@ -56,7 +56,7 @@ def test_terraform_works_while_readers_hang(service, backend, method, path):
     assert 200 in {reader.result().status_code for reader in readers}
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_terraform_works_while_a_page_computes(newest_cluster, tmp_path):
     """The page is made to wait for a file, without yielding to the event loop."""
     started, finish = tmp_path / "started", tmp_path / "finish"

@@ -220,7 +220,7 @@ def test_a_policy_must_read_the_plan(server, tmp_path, source, words):
     assert words in run_kld(server.database, "policy", "add", "p", str(file), "--query-url", url)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_every_column_of_a_real_state(newest_cluster):
     with newest_cluster.clone() as database, running_server(database) as server:
         server.backend("real").post(real_aws.document(428, "real")).raise_for_status()

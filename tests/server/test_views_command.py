@@ -193,6 +193,7 @@ def test_views_survive_a_release_that_reorders_inventory(viewed):
     assert rows(viewed, RULE_VERSION) == before
 
 
+@pytest.mark.costly
 def test_a_restore_has_the_same_columns(viewed, newest_cluster, tmp_path):
     release(viewed, size="string", age="number")
     renew(viewed)
@@ -203,6 +204,7 @@ def test_a_restore_has_the_same_columns(viewed, newest_cluster, tmp_path):
         assert rows(restored, SIZES, role="kl_query") == [(7,)]
 
 
+@pytest.mark.costly
 def test_another_database_and_a_limited_analyst(viewed, newest_cluster):
     rows(viewed, "select kl.create_workspace('acme'), kl.create_environment('acme', 'far')")
     query = "select state_prefix from kl_internal.named_environments where name = 'acme/far'"
@@ -218,6 +220,7 @@ def test_another_database_and_a_limited_analyst(viewed, newest_cluster):
         assert rows(viewed, SIZES, role="kl_query") == [(9,)]
 
 
+@pytest.mark.costly
 def test_without_a_superuser_and_on_a_replica(capsys):
     with running_cluster(durable=True) as cluster:
         cluster.execute("create role deployer login createrole")

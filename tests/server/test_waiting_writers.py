@@ -82,7 +82,7 @@ def reserve(backend, number):
     return backend.server.client.post("/v1/state-engine/reservations/acquire", json=body)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("write", "states"),
     [

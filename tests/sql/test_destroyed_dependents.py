@@ -63,7 +63,7 @@ def test_direct_and_indirect_readers_are_unread(service):
     assert [each.unread() for each in (second, third, other)] == [{"t.x"}, {"t.x"}, set()]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_readers_in_other_databases_are_unread(newest_cluster):
     with (
         newest_cluster.clone() as main,

@@ -193,7 +193,7 @@ def test_a_query_has_its_answer(estate: Database, name: str) -> None:
     assert rows[: len(expected)] == expected
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_each_query_runs_on_a_state_in_another_database(database):
     run_kld(database, "workspace", "create", "acme")
     far = run_kld(database, "environment", "create", "acme", "far").strip()

@@ -9,7 +9,7 @@ from tests.support.servers.writing import put
 from tests.support.states.documents import instance, output, remote_state, resource, state
 from tests.support.states.readers import marks
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 OBJECTS = 400
 LINEAR = 200  # rows per object: about 100 at most, or 400 and more with a scan for each object

@@ -99,7 +99,7 @@ def test_a_repeated_narrowing_discards_the_plan(backend):
     assert results == [True, False]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_receipts_of_a_second_large_state_take_linear_work(newest_cluster):
     """The statistics then know only the first state."""
     reads = """

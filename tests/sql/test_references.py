@@ -168,6 +168,7 @@ def root(database):
         yield conn
 
 
+@pytest.mark.costly
 def test_which_strings_refer_to_an_object(database, root):
     wrong = []
     for serial, (owner, text, refers) in enumerate(STRINGS, 1):
@@ -180,6 +181,7 @@ def test_which_strings_refer_to_an_object(database, root):
     assert wrong == []
 
 
+@pytest.mark.costly
 def test_which_objects_are_managed_twice(database, root):
     wrong = []
     for serial, (twin, same) in enumerate(TWINS, 1):

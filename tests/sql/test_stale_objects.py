@@ -207,7 +207,7 @@ def test_a_schema_races_with_a_filler_and_a_writer(database, root, kind, chosen)
             race(database, root, actors, kind, order)
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_limited_analyst_and_another_database(newest_cluster):
     shown = "select name || ' ' || (attributes ->> 'motto') from kl.resources order by 1"
     with (

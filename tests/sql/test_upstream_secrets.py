@@ -339,6 +339,7 @@ def test_a_write_does_not_wait_for_its_namesake_in_another_environment(database)
     assert write_together(database, documents) == ["relation", "relation"]
 
 
+@pytest.mark.costly
 def test_a_deadlock_between_states_that_read_each_other_fails_no_write(database):
     for name, other in ("db", "app"), ("app", "db"):
         put(database, name, upstream(1, f"old value of {name}", remote_state(other)))

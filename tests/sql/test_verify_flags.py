@@ -89,7 +89,7 @@ def test_no_false_alarm_after_a_purge(root):
     assert root.execute(query).fetchall() == [(True, None)]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_no_false_alarm_after_a_move_between_databases(sound):
     with sound.cluster.clone(sound) as main, sound.cluster.empty_database() as away:
         move_environment(main, "default/default", away)

@@ -68,6 +68,7 @@ def test_a_running_query_replaces_the_earlier_result(visitor):
     assert visitor.complaints == []
 
 
+@pytest.mark.costly
 def test_an_edit_marks_the_result_as_outdated(visitor):
     visitor.open("/ui/ask")
     expect(run(visitor, "select 'first' as a")).to_contain_text("first")
@@ -76,6 +77,7 @@ def test_an_edit_marks_the_result_as_outdated(visitor):
     expect(visitor.page.locator("#outdated")).to_be_visible()
 
 
+@pytest.mark.costly
 def test_the_sql_survives_a_reload_and_back_without_another_result(visitor):
     page, sql = visitor.page, "select 'mine' as a"
     visitor.open("/ui/ask?question=stale_locks")
@@ -88,6 +90,7 @@ def test_the_sql_survives_a_reload_and_back_without_another_result(visitor):
         expect(page.locator("#result")).to_be_empty()
 
 
+@pytest.mark.costly
 def test_the_sql_survives_a_reload_during_an_outage(visitor):
     page = visitor.page
     visitor.open("/ui/ask")
@@ -99,6 +102,7 @@ def test_the_sql_survives_a_reload_during_an_outage(visitor):
     expect(page.locator("textarea")).to_have_value("select 'mine'")
 
 
+@pytest.mark.costly
 def test_a_failure_of_the_server_replaces_the_result(visitor, server):
     visitor.open("/ui/ask")
     expect(run(visitor, "select 'first' as a")).to_contain_text("first")
@@ -108,6 +112,7 @@ def test_a_failure_of_the_server_replaces_the_result(visitor, server):
     expect(result).not_to_contain_text("first")
 
 
+@pytest.mark.costly
 def test_an_unreachable_server_replaces_the_result(visitor, server):
     with running_server(server.database) as other:
         visitor.page.goto(f"{other.url}/ui/ask")
@@ -117,6 +122,7 @@ def test_an_unreachable_server_replaces_the_result(visitor, server):
     )
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("sql", "cells"),
     [
@@ -132,6 +138,7 @@ def test_a_cell_shows_its_value_whatever_its_column_is_called(visitor, sql, cell
     expect(run(visitor, sql).locator("td")).to_have_text(cells)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("lab")
 @pytest.mark.parametrize(
     ("columns", "owner"),
@@ -144,6 +151,7 @@ def test_a_link_in_a_result_stays_in_its_environment(visitor, columns, owner):
     expect(visitor.page.locator(".attrs")).to_contain_text(f"id-{owner}")
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("lab")
 def test_a_name_that_two_environments_share_gets_no_link(visitor):
     visitor.open("/ui/ask")
@@ -152,6 +160,7 @@ def test_a_name_that_two_environments_share_gets_no_link(visitor):
     expect(result.get_by_role("link")).to_have_count(0)
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("lab")
 def test_the_policies_of_all_environments_count(visitor, server):
     statement = "select state_name, address, 'no' as message from planned_resources where {}"
@@ -171,6 +180,7 @@ def test_the_policies_of_all_environments_count(visitor, server):
     expect(visitor.page.locator("main")).to_contain_text("1 violation in other environments")
 
 
+@pytest.mark.costly
 def test_a_server_without_states_shows_its_first_lock_and_its_outage(visitor, empty_database):
     page = visitor.page
     page.clock.install()
@@ -186,6 +196,7 @@ def test_a_server_without_states_shows_its_first_lock_and_its_outage(visitor, em
     expect(page.locator("#locks")).not_to_contain_text("zoe@laptop")
 
 
+@pytest.mark.costly
 def test_the_locks_return_after_a_failed_poll(visitor, server):
     page = visitor.page
     page.clock.install()
@@ -198,6 +209,7 @@ def test_the_locks_return_after_a_failed_poll(visitor, server):
     expect(page.get_by_role("alert")).to_have_count(0)
 
 
+@pytest.mark.costly
 def test_a_page_of_a_proxy_is_no_list_of_locks(visitor):
     page = visitor.page
     page.clock.install()
@@ -210,6 +222,7 @@ def test_a_page_of_a_proxy_is_no_list_of_locks(visitor):
     assert visitor.complaints == []
 
 
+@pytest.mark.costly
 def test_the_map_follows_an_apply(visitor, server):
     page, backend, lock = visitor.page, server.backend(), lock_info("apply")
     backend.post(state(1, resource("a"))).raise_for_status()
@@ -227,6 +240,7 @@ def test_the_map_follows_an_apply(visitor, server):
     assert visitor.complaints == []
 
 
+@pytest.mark.costly
 def test_a_killed_apply_is_listed_as_failed(visitor, server):
     backend = server.backend()
     given = {"lane": "full-trunk-fallback", "slice": "", "actor": "killed-job", "who": "ann@ci-1"}
@@ -246,6 +260,7 @@ def test_a_killed_apply_is_listed_as_failed(visitor, server):
     expect(row).to_contain_text("expired")
 
 
+@pytest.mark.costly
 def test_an_object_is_not_removed_in_the_middle_of_an_apply(visitor, server):
     backend, lock = server.backend(), lock_info("long")
 
@@ -261,6 +276,7 @@ def test_an_object_is_not_removed_in_the_middle_of_an_apply(visitor, server):
     expect(visitor.page.locator(".facts")).to_contain_text("attributes before that apply")
 
 
+@pytest.mark.costly
 def test_a_past_inventory_opens_the_attributes_of_its_date(visitor, server):
     backend = server.backend()
 

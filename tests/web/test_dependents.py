@@ -6,7 +6,7 @@ from playwright.sync_api import expect
 from tests.support.servers.service import running_server
 from tests.support.states.documents import instance, remote_state, resource, state
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 NO_DATA_SOURCES = "Terraform stores no dependencies for data sources"
 

@@ -63,6 +63,7 @@ def test_each_instance_has_its_whole_values(visitor):
     assert texts(visitor, ".hist .c1") == ["cidr 10.0.1.0/21→10.0.1.0/8"]
 
 
+@pytest.mark.costly
 def test_an_identical_change_is_shown_once(visitor):
     def services(image):
         return [resource(name, instance({"id": name, "image": image})) for name in "abc"]
@@ -72,6 +73,7 @@ def test_an_identical_change_is_shown_once(visitor):
     assert visitor.page.locator(".same ul a").count() == 3
 
 
+@pytest.mark.costly
 def test_instances_of_a_module_keep_their_keys(visitor):
     def pools(size):
         return [
@@ -87,6 +89,7 @@ def test_instances_of_a_module_keep_their_keys(visitor):
     ]
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("old", "new", "removed", "added"),
     [
@@ -111,6 +114,7 @@ def test_the_two_sides_look_different(visitor, old, new, removed, added):
     assert visitor.page.locator(".chgs ins").all_inner_texts() == added
 
 
+@pytest.mark.costly
 def test_a_long_text_shows_only_the_lines_around_a_change(visitor):
     lines = [f"line {no}" for no in range(1000)]
     edited = [*lines[:500], "new", *lines[500:]]
@@ -121,6 +125,7 @@ def test_a_long_text_shows_only_the_lines_around_a_change(visitor):
     ]
 
 
+@pytest.mark.costly
 def test_an_attribute_keeps_its_line_breaks(visitor):
     script = "# clean up\n  rm -r build"
     name = write(visitor, one(script=script))
@@ -128,6 +133,7 @@ def test_an_attribute_keeps_its_line_breaks(visitor):
     assert visitor.page.locator("tr", has_text="script").locator("pre").inner_text() == script
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("old", "new", "shown"),
     [
@@ -144,6 +150,7 @@ def test_a_secret_is_added_removed_or_changed(visitor, old, new, shown):
     assert "treetop" not in visitor.page.content()
 
 
+@pytest.mark.costly
 def test_changed_lines_show_no_hidden_word(visitor):
     old, new = "k7Qx9Lm2Vb8Rt4Zp6Hn3", "p2Wd7Yc4Ks9Fj3Gu8Ea5"
     name = write(
@@ -156,6 +163,7 @@ def test_changed_lines_show_no_hidden_word(visitor):
         assert new not in visitor.page.content()
 
 
+@pytest.mark.costly
 def test_a_replacement_is_not_an_update(visitor):
     def pair(replaced_id, size):
         updated = resource("updated", instance({"id": "same", "size": size}))
@@ -172,12 +180,14 @@ def test_a_replacement_is_not_an_update(visitor):
     expect(visitor.page.locator(".hist")).not_to_contain_text("replaced")
 
 
+@pytest.mark.costly
 def test_a_taint_shows_beside_changed_attributes(visitor):
     tainted = [resource("a", instance({"id": "a", "size": 2}, status="tainted"))]
     write(visitor, one(size=1), tainted)
     assert texts(visitor, ".chgs > *") == ["size", "1→2", "status", "+tainted"]
 
 
+@pytest.mark.costly
 def test_a_comparison_names_all_authors(visitor):
     name = write(visitor, one(size=1), one(size=2), one(size=3))
     assert "bob" not in visitor.page.inner_text(".facts")
@@ -189,6 +199,7 @@ def test_a_comparison_names_all_authors(visitor):
     expect(visitor.page.locator(".facts")).to_contain_text("by bob and eve.")
 
 
+@pytest.mark.costly
 def test_a_comparison_names_the_authors_of_concurrent_applies(visitor):
     backend = visitor.server.backend()
     backend.post(state(1, resource("bob"), resource("eve"))).raise_for_status()
@@ -208,6 +219,7 @@ def test_a_comparison_names_the_authors_of_concurrent_applies(visitor):
     expect(visitor.page.locator(".facts")).not_to_contain_text("eve")
 
 
+@pytest.mark.costly
 def test_an_old_diff_opens_the_object_of_its_version(visitor):
     name = write(visitor, one(size="small"), one(size="medium"), one(size="large"))
     visitor.open(f"/ui/changes?name={name}&to=v2")
@@ -223,6 +235,7 @@ def author_of(visitor, value):
     return row.locator("td").last.inner_text().partition(",")[0]
 
 
+@pytest.mark.costly
 def test_the_page_says_who_opened_a_port(visitor):
     ports = ([443], [22, 443], [1080, 22, 443], [22, 443])
     versions = [one(rule=[{"port": port} for port in each]) for each in ports]
@@ -236,6 +249,7 @@ def test_the_page_says_who_opened_a_port(visitor):
     expect(visitor.page.locator(".chgs dt")).to_have_text(["rule[0]"])
 
 
+@pytest.mark.costly
 def test_a_move_links_both_addresses(visitor):
     write(visitor, one(size="small"), [one(size="small")[0] | {"name": "b"}])
     assert texts(visitor, ".obj") == ["→ terraform_data.b moved from terraform_data.a"]
@@ -246,6 +260,7 @@ def test_a_move_links_both_addresses(visitor):
     assert author_of(visitor, "small") == "stored by ann"
 
 
+@pytest.mark.costly
 def test_a_move_there_and_back_lists_each_move_once(visitor):
     name = write(visitor, one(), [one()[0] | {"name": "b"}], one())
     path = f"/ui/resource?state={name}&address=terraform_data.a"
@@ -259,6 +274,7 @@ def test_a_move_there_and_back_lists_each_move_once(visitor):
     assert texts(visitor, ".hist .q2") == ["moved to terraform_data.b bob", "created ann"]
 
 
+@pytest.mark.costly
 def test_a_move_from_another_state_brings_its_history(visitor):
     source = write(visitor, one(size="small"), one(size="medium"), one(size="large"))
     target, moves = f"{source}-new", [{"address": "terraform_data.a", "to": "terraform_data.b"}]
@@ -275,6 +291,7 @@ def test_a_move_from_another_state_brings_its_history(visitor):
     assert texts(visitor, ".chgs dd") == ["small→medium"]
 
 
+@pytest.mark.costly
 def test_a_recreated_object_lists_the_removal(visitor):
     name = write(visitor, one(size="small"), [], one(size="small", id="other"))
     visitor.open(f"/ui/resource?state={name}&address=terraform_data.a")
@@ -282,6 +299,7 @@ def test_a_recreated_object_lists_the_removal(visitor):
     assert author_of(visitor, "small") == "stored by eve"
 
 
+@pytest.mark.costly
 def test_a_link_of_the_history_shows_only_its_run(visitor):
     def pair(who, first, second):
         ids = {f"{who}_1": first, f"{who}_2": second}

@@ -28,7 +28,7 @@ def test_the_csv_file_is_streamed(server):
     assert sorted(addresses) == sorted(f"terraform_data.many[{key}]" for key in range(OBJECTS))
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_an_export_that_runs_out_of_time_names_the_setting(server):
     late = "select g, pg_sleep(case when g = 2000 then 60 end) from generate_series(1, 2000) as g"
     with running_server(server.database, KL_QUERY_SECONDS="1") as hurried:

@@ -94,7 +94,7 @@ def test_counts_narrow_the_list(visitor: Visitor) -> None:
     assert visitor.complaints == []
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_a_date_keeps_the_filters_and_names_what_is_missing(visitor: Visitor) -> None:
     page = visitor.page
     visitor.open(f"/ui/inventory?account={SHOP}")
@@ -109,7 +109,7 @@ def test_a_date_keeps_the_filters_and_names_what_is_missing(visitor: Visitor) ->
     expect(page.locator("#result .note").first).to_contain_text("lab (encrypted)")
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_each_bar_has_the_count_of_its_date(visitor: Visitor) -> None:
     visitor.open("/ui/inventory")
     *past, present = visitor.page.locator(".growth svg title").all_text_contents()
@@ -122,7 +122,7 @@ def test_each_bar_has_the_count_of_its_date(visitor: Visitor) -> None:
         assert visitor.server.rows(query, at=f"{day} 00:00Z") == [(int(objects),)]
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_the_chart_shows_where_the_imported_history_begins(newest_cluster: Cluster) -> None:
     document = state(1, resource("a"))
     with newest_cluster.clone() as database, running_server(database) as server:

@@ -154,6 +154,7 @@ def test_no_view_tells_her(guarded, token):
             assert leaks(json.dumps(conn.execute(query).fetchall())) == [], view
 
 
+@pytest.mark.costly
 def test_a_token_of_an_environment_gets_the_text_of_policies_that_stay_in_it(guarded):
     server = guarded.server
     prefix = server.call("create_environment", workspace="default", name="lab")

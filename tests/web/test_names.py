@@ -17,7 +17,7 @@ from tests.support.states.documents import (
     state,
 )
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 VPC = "terraform_data.vpc"
 SUBNETS = [f'module.zone["{key}"].terraform_data.subnet' for key in "ab"]

@@ -100,7 +100,7 @@ def test_an_unknown_column_is_rejected(server: Server, sort: str) -> None:
     assert "<b>" not in response.text
 
 
-@pytest.mark.variant
+@pytest.mark.costly
 def test_the_map_has_counts_in_parentheses_and_equal_modules_in_reading_order(
     backend: Backend,
 ) -> None:

@@ -12,7 +12,7 @@ from tests.support.states.activity import apply, save
 from tests.support.states.documents import lock_info, resource, state
 from tests.support.states.policies import stored
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 NOTHING = "select state_name, address, 'no' as message from planned_resources where false"
 MARK = "bypassed policies"

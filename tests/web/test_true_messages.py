@@ -80,6 +80,7 @@ def menu(page):
     return page.locator(".top nav a").all_inner_texts()
 
 
+@pytest.mark.costly
 def test_activity_shows_refusals_and_overrides(server, lab, sign_in):
     backend = server.backend(f"{lab}rules/app")
     apply(backend, "ann", "a")
@@ -114,6 +115,7 @@ def test_activity_shows_refusals_and_overrides(server, lab, sign_in):
     expect(outsider.page.locator("main")).to_contain_text("No changes match")
 
 
+@pytest.mark.costly
 def test_activity_pages_through_refusals(server, sign_in):
     backend, authors = server.backend("refused/app"), [f"user{no}" for no in range(101)]
     apply(backend, "first", "a")
@@ -129,6 +131,7 @@ def test_activity_pages_through_refusals(server, sign_in):
     expect(shown).to_have_text(["user1", "user0", "first"])
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("lab")
 @pytest.mark.parametrize(
     ("environment", "text"),
@@ -144,6 +147,7 @@ def test_only_a_visible_environment_has_no_policies(sign_in, environment, text):
     expect(visitor.page.locator(".head")).to_contain_text(text)
 
 
+@pytest.mark.costly
 def test_all_violations_can_be_reached(server, lab, sign_in):
     instances = [instance(index_key=f"k{no:03}") for no in range(130)]
     server.backend(f"{lab}many").post(state(1, resource("a", *instances))).raise_for_status()
@@ -160,6 +164,7 @@ def test_all_violations_can_be_reached(server, lab, sign_in):
         expect(addresses.first).to_have_text('a["k000"]')
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("path", ["/ui/ask", "/ui/state?name=theirs"])
 def test_a_refusal_names_the_user_and_leads_back(sign_in, path):
     visitor = sign_in(state_prefix="mine/")
@@ -172,6 +177,7 @@ def test_a_refusal_names_the_user_and_leads_back(sign_in, path):
     expect(page.locator("h1")).to_have_text("No state yet")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("permission", "limits", "has_query"),
     [
@@ -197,6 +203,7 @@ def test_a_token_that_may_view_nothing_gets_no_menu(sign_in):
     expect(visitor.page.locator("h1")).to_have_text("Sign in")
 
 
+@pytest.mark.costly
 def test_signing_out_clears_the_sql_of_all_tabs_and_history_entries(sign_in):
     visitor, other_tab = sign_in(), sign_in()
     page = visitor.page
@@ -216,6 +223,7 @@ def test_signing_out_clears_the_sql_of_all_tabs_and_history_entries(sign_in):
     expect(other_tab.page.locator("textarea")).to_have_value("")
 
 
+@pytest.mark.costly
 def test_the_runs_of_a_deleted_state_have_no_broken_link(server, lab, sign_in):
     backend = server.backend(f"{lab}gone")
     run_id = apply_with_kl(backend, "a")
@@ -230,6 +238,7 @@ def test_the_runs_of_a_deleted_state_have_no_broken_link(server, lab, sign_in):
     assert visitor.page.evaluate(BROKEN_LINKS) == []
 
 
+@pytest.mark.costly
 def test_no_page_links_to_a_pruned_version(server, sign_in):
     backend = server.backend("pruned")
     run_id = apply_with_kl(backend, "kept")
@@ -268,6 +277,7 @@ def watching(visitor, path):
     return visitor.page
 
 
+@pytest.mark.costly
 def test_the_overview_follows_an_apply_between_two_polls(server, sign_in):
     backend = server.backend()
     apply(backend, "ann", "a")
@@ -281,6 +291,7 @@ def test_the_overview_follows_an_apply_between_two_polls(server, sign_in):
     expect(page.locator("main")).to_contain_text("The last apply failed")
 
 
+@pytest.mark.costly
 def test_the_list_follows_an_apply_and_keeps_a_typed_filter(server, sign_in):
     backend = server.backend("live/app")
     apply(backend, "ann", "a")
@@ -297,6 +308,7 @@ def test_the_list_follows_an_apply_and_keeps_a_typed_filter(server, sign_in):
     expect(page.locator("tbody")).to_contain_text("apply failed")
 
 
+@pytest.mark.costly
 def test_the_lock_notice_of_a_resource_follows_an_apply(server, sign_in):
     backend, lock = server.backend(), lock_info("apply", Who="bob")
     apply(backend, "ann", "a")
@@ -320,6 +332,7 @@ def test_the_lock_notice_of_a_resource_follows_an_apply(server, sign_in):
     expect(page.locator("#locks")).to_be_hidden()
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize("search", ["q=ann's", "q=former", "q=10.9.8.7&state=searched"])
 def test_an_empty_search_offers_a_query_that_finds_the_object(server, sign_in, search):
     backend = server.backend("searched")
@@ -336,6 +349,7 @@ def test_an_empty_search_offers_a_query_that_finds_the_object(server, sign_in, s
     expect(page.locator("#result .ad")).to_have_text(["terraform_data.former"])
 
 
+@pytest.mark.costly
 def test_an_empty_search_offers_no_query_that_would_be_refused(sign_in):
     visitor = sign_in(state_prefix="mine/")
     visitor.open("/ui/find?q=former")
@@ -368,6 +382,7 @@ def wide(server, lab):
         server.backend(name).post(state(1, block)).raise_for_status()
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("wide")
 @pytest.mark.parametrize(
     "path",
@@ -388,6 +403,7 @@ def test_a_long_name_pushes_nothing_off_the_screen(sign_in, path):
         assert visitor.page.evaluate("document.documentElement.scrollWidth") <= width
 
 
+@pytest.mark.costly
 @pytest.mark.usefixtures("wide")
 def test_a_search_result_has_the_width_of_a_phone(sign_in):
     visitor = sign_in()

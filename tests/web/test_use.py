@@ -51,6 +51,7 @@ def test_keyboard(visitor: Visitor) -> None:
     assert visitor.complaints == []
 
 
+@pytest.mark.costly
 def test_longer_lists_load_when_they_are_reached(visitor: Visitor) -> None:
     visitor.open("/ui/find?state=edge/dns")
     rows = visitor.page.locator("#found tbody tr")
@@ -118,6 +119,7 @@ def test_signing_in_and_out(filled: Server, browser: Browser) -> None:
         page.close()
 
 
+@pytest.mark.costly
 def test_the_graph_of_states_is_under_dependencies(visitor):
     visitor.open("/ui")
     visitor.page.keyboard.type("go")
@@ -125,6 +127,7 @@ def test_the_graph_of_states_is_under_dependencies(visitor):
     expect(visitor.page.locator(".top [aria-current]")).to_have_text("Dependencies")
 
 
+@pytest.mark.costly
 @pytest.mark.parametrize(
     ("width", "upper", "lower"),
     [(390, "Recent changes", "Resources by"), (1280, "Resources by", "Recent changes")],

@@ -9,7 +9,7 @@ from tests.support.estates.estate import HOSTILE, SECRETS
 from tests.support.servers.browsing import Visitor
 from tests.support.states.documents import resource, state
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.costly
 
 NASTY = quote(f"sandbox/{HOSTILE}")
 BUCKET = quote(f'aws_s3_bucket.x["{HOSTILE.replace(chr(34), chr(92) + chr(34))}"]')
@@ -66,7 +66,6 @@ _LABELS = """(labels) => labels.map((label) => {
 })"""
 
 
-@pytest.mark.costly
 @pytest.mark.parametrize("view", VIEWS | VARIANTS)
 def test_view(visitor: Visitor, view: str) -> None:
     page = visitor.page
@@ -90,7 +89,6 @@ def test_long_names_on_the_map_keep_their_ends(visitor: Visitor) -> None:
     assert visitor.page.locator(".map.wide .label").evaluate_all(_LABELS) == [[True, True]] * 9
 
 
-@pytest.mark.costly
 @pytest.mark.parametrize("theme", ["light", pytest.param("dark", marks=pytest.mark.slow)])
 def test_contrast(visitor: Visitor, theme: Literal["light", "dark"]) -> None:
     visitor.page.emulate_media(color_scheme=theme)

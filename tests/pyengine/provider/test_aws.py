@@ -147,6 +147,6 @@ def test_values_of_some_types_round_trip(schemas: ProviderSchemas) -> None:
     assert_round_trips(schemas, ["aws_wafv2_web_acl", "aws_instance", *names[::40]])
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_values_of_all_types_round_trip(schemas: ProviderSchemas) -> None:
     assert_round_trips(schemas, schemas.resource_types)

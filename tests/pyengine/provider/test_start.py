@@ -137,7 +137,7 @@ def test_works_outside_the_main_thread(stub: Stub) -> None:
         assert threads.submit(asyncio.run, first_call(stub(protocol=6))).result() == 6
 
 
-@pytest.mark.slow
+@pytest.mark.costly
 def test_program_that_ignores_signals_is_killed_with_its_children(tmp_path: Path) -> None:
     script = "trap : TERM INT; sleep 100 & echo 1\\|5\\|unix\\|/x\\|grpc\\|; while :; do wait; done"
     program = install_program(tmp_path, ["/bin/sh", "-c", script], source="acme/widget")
