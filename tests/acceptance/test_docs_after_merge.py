@@ -80,7 +80,6 @@ def test_the_github_workflow_is_valid():
     subprocess.run([shutil.which("actionlint"), EXAMPLE / "github.yml"], check=True)
 
 
-@pytest.mark.costly
 def test_open_work_passes_and_an_unapplied_merge_is_reported(server, repository):
     repository.commit("a: small\n", "buckets.yml")
     first = repository.commit(BUCKETS)

@@ -188,7 +188,6 @@ def test_a_folder_without_provider_blocks(terraform: Terraform, backend: Backend
     assert (done.exit_code, _stored(backend)) == (0, {}), done
 
 
-@pytest.mark.costly
 @pytest.mark.skipif(which("tofu") is None, reason="tofu is not installed")
 def test_opentofu_for_each(backend: Backend, tmp_path: Path) -> None:
     """The state still has the provider's name from Terraform, which a refresh looks for."""

@@ -76,7 +76,6 @@ def test_an_unpulled_apply_hides_no_rollback_of_a_squashed_one(folder, backend):
     assert team.has("blog-2")
 
 
-@pytest.mark.costly
 def test_a_rollback_of_the_running_apply_stops(folder, backend):
     team = Team(folder, backend, RELEASES)
     team.main.commit("releases.yml", "shop-1", "shop-2")

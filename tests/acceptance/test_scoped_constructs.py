@@ -48,7 +48,6 @@ def test_constructs_of_opentofu_1_12(tofu: Terraform, construct: Construct) -> N
     _compare(tofu, construct)
 
 
-@pytest.mark.costly
 def test_encryption_of_the_state_needs_a_full_plan(tofu: Terraform) -> None:
     tofu.apply('resource "terraform_data" "a" {}')
     words = ("plan", "-target=terraform_data.a")

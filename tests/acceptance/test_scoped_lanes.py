@@ -57,7 +57,7 @@ def test_an_apply_is_a_row(terraform, backend, lane):
     assert backend.server.call("state_history", state=backend.name)[0]["actor"] == "ci@example"
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.opentofu
 def test_an_abort_interrupts_terraform_gracefully(terraform, backend, lane):
     write_version(terraform, WORKING, 1)

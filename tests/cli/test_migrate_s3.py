@@ -104,7 +104,6 @@ def test_without_versioning(migrate, bucket, app):
     assert stored(app) == HISTORY[:2]
 
 
-@pytest.mark.costly
 def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, app, monkeypatch):
     def disconnect():
         raise ConnectionResetError
@@ -120,7 +119,6 @@ def test_an_interrupted_import_keeps_terraform_out_and_resumes(migrate, bucket, 
     assert app.lock(lock_info("1")).status_code == 200
 
 
-@pytest.mark.costly
 def test_a_source_that_changes_meanwhile(migrate, bucket, app, monkeypatch):
     bucket.put(KEY, *HISTORY[:2])
     before_read(monkeypatch, 1, lambda: bucket.put(KEY, HISTORY[2]))
@@ -168,7 +166,6 @@ def test_a_bucket_that_demands_encryption(migrate, bucket, app, monkeypatch, kno
     assert written["SSEKMSKeyId"] == "ours"
 
 
-@pytest.mark.costly
 def test_lock_files_and_tables(migrate, bucket, app):
     table, option = bucket.create_lock_table(), f"-dynamodb-table={bucket.name}"
     bucket.put(KEY, HISTORY[0], ServerSideEncryption="aws:kms", SSEKMSKeyId="ours")

@@ -176,7 +176,6 @@ def test_a_copy_without_the_colon_keeps_its_root(mirror, colon):
     assert b"without the colon" in mirror.migrate("switch", "app", exit_code=1).out
 
 
-@pytest.mark.costly
 def test_a_sas_token_is_neither_stored_nor_printed(mirror, azurite, monkeypatch):
     monkeypatch.setattr("azure.storage.blob.ExponentialRetry.get_backoff_time", lambda *_: 0)
     container = emulators.AzureContainer(azurite)

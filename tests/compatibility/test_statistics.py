@@ -10,7 +10,7 @@ from tests.support.project.releases import Checkout
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
 
-pytestmark = pytest.mark.costly
+pytestmark = pytest.mark.slow
 
 EARLIER = "dc19124"
 LINEAR = 50  # rows; with a scan of the state for each object, there would be 150 and more

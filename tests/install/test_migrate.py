@@ -96,7 +96,7 @@ def test_many_installers_at_once_end_in_one_installation(bare_cluster: Cluster) 
         assert _dump(one) == _dump(two)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_a_release_may_change_everything_that_only_it_uses(cluster: Cluster) -> None:
     old = _release(
         _function("kl_internal.f(p_a integer)", "integer", "1"),

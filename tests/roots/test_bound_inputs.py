@@ -62,7 +62,7 @@ def test_a_free_secret_does_not_free_the_tag_beside_it(repository):
     assert "differ from the review, and are free: var.pin" in summary(repository)
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_a_lost_rotation_stops_unless_secrets_are_free(repository):
     repository.root("app", PIN + 'R "a" { input = var.pin }')
     repository.apply(TF_VAR_pin="old")

@@ -58,7 +58,6 @@ def test_a_root_is_kept_until_its_unselected_reader_is_destroyed(applied):
     assert applied.kl("apply -recursive review.json").results == {"net": "applied"}
 
 
-@pytest.mark.costly
 def test_a_reader_in_another_repository_needs_the_override(applied):
     shutil.rmtree(applied.top / "web")
     assert f"read by the state {applied.prefix}/web" in applied.kl(DESTROY, 1).table["net"][1]
@@ -127,7 +126,6 @@ def test_a_pending_move_does_not_hide_that_another_state_manages_an_object(repos
     assert "also manages" in repository.kl(DESTROY, 1).table["net"][1]
 
 
-@pytest.mark.costly
 def test_a_stored_lookup_of_another_state_needs_the_override(repository, service):
     root(repository, "net")
     repository.kl("apply -recursive -auto-approve")

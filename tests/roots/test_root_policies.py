@@ -134,7 +134,7 @@ def test_without_policies_no_plan_is_shown_as_json(repository):
     assert repository.apply().runs == {"a": ["init", "plan", "apply"]}
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 @pytest.mark.skipif("tofu" not in programs(), reason="tofu is not on PATH")
 @pytest.mark.usefixtures("unique")
 @pytest.mark.parametrize("repository", ["tofu"], indirect=True)

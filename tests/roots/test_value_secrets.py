@@ -55,7 +55,7 @@ def test_a_secret_is_followed_through_a_root_that_passes_it_on(repository):
     assert leaked(repository, "kiwi") == []
 
 
-@pytest.mark.costly
+@pytest.mark.slow
 def test_all_outputs_of_another_backend_are_secret(repository):
     outputs = {"pin": {"value": "kiwi", "type": "string"}}
     document = {"version": 4, "serial": 1, "lineage": "old", "outputs": outputs}
