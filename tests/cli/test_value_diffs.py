@@ -89,7 +89,7 @@ def test_values_give_way_to_everything_else():
     assert "`b`: mind" in page
     assert '"read" -> "*"' in page
     assert "<summary>Values of 1 of 2 changes</summary>" in page
-    assert f"The values of {401 - page.count('# destroy')} changes do not fit" in page
+    assert f"It leaves out the values of {401 - page.count('# destroy')} changes." in page
 
 
 def test_a_secret_key_is_masked_in_the_table_the_diff_and_the_warnings():

@@ -191,7 +191,7 @@ def test_the_summary_fits_into_a_comment():
     assert "**202 roots: 201 with changes, 1 failed**" in text
     assert "| `last` | failed | the plan \\| of `@team` failed |" in text
     assert '| replace | `aws_db_instance.a["x\\|y"]` | forced by `engine` |' in text
-    assert "more root modules are in the log" in text
+    assert "**This summary is cut.**" in text
     outcomes = {name: outcomes[name] for name in ("apps/service-0", "db")}
     assert "more |" not in report.as_markdown("plan", outcomes, [])
 

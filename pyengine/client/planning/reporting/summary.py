@@ -8,19 +8,21 @@ A default tag such as the deployer's name changes every object. Such updates com
 row and a diff, so that they do not bury the real changes.
 
 A comment has a size limit. Each part therefore gets a budget in bytes, and ends with "and N more"
-if its lines exceed that budget.
+if its lines exceed that budget. The destructions and replacements of all root modules get their
+rows before any other change does. A merge applies the whole plan, so if a change or a value is left
+out, a line below the totals counts them.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
 from pyengine.client.notices import FREE_INPUTS, REVERTS_DRIFT, WARNING, Callout, is_warning
-from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.change_records import ChangeRecord, describe
 from pyengine.client.planning.values.diff import ChangeValues, diff_lines
 from pyengine.client.planning.values.fold import ObjectDiff, fold_all
 from pyengine.client.text import escaped
@@ -31,6 +33,8 @@ _NOTICES_BYTES: Final = 4000  # for the notices that belong to no root module
 _MOST_NOTICE_CHARACTERS: Final = 1000
 _LEAST_SECTION_BYTES: Final = 1000
 _TABLE_OVERHEAD_BYTES: Final = 100  # for a table's headings and its "and N more"
+_CUT_NOTICE_BYTES: Final = 500
+_MORE_ROWS: Final = "| | and {:,} more | |"
 # A word that Markdown would format, or turn into a link or a mention.
 _MARKUP: Final = re.compile(
     r"[][`*<>&~@#$\\!%^{]|(?<![^\W_])_|_(?![^\W_])|://|:[\w+-]+:|www\.|gh-\d", re.IGNORECASE
@@ -47,6 +51,13 @@ class Section:
     notices: Sequence[str]
     changes: Sequence[ChangeRecord]
     diffs: Sequence[ObjectDiff] = ()
+
+
+class _ChangeRow(NamedTuple):
+    """A row in the table of a section. Updates of the same default tags share one."""
+
+    text: str
+    changes: Sequence[ChangeRecord]
 
 
 def diffs_of(
@@ -126,18 +137,20 @@ def as_markdown(
     reverts, warnings = _warnings_of([*sections, Section("", notices, ())])
     callouts = [callout for callout in (reverts, *callouts, warnings) if callout.entries]
     counts = [count(len(callout.entries), callout.noun) for callout in callouts]
-    lines = [f"### {'; '.join([title, *counts])}", "", f"**{headline}**"]
+    top = [f"### {'; '.join([title, *counts])}", "", f"**{headline}**"]
+    budget = _MOST_BYTES - _size(top) - _CUT_NOTICE_BYTES
 
     # The callouts may take a third of the comment, and the table half of the remainder.
+    lines = []
     for callout in callouts:
-        lines += _callout(callout, _MOST_BYTES // 3 // len(callouts))
+        lines += _callout(callout, budget // 3 // len(callouts))
     rows = [_result_row(*result, callouts) for result in results]
-    lines += _table(("Root", "Result", "Details"), rows, (_MOST_BYTES - _size(lines)) // 2)
+    lines += _table(("Root", "Result", "Details"), rows, (budget - _size(lines)) // 2)
     lines += _bullets(notices, _NOTICES_BYTES)
 
     sections = [section for section in sections if section.changes or not section.name]
-    lines += _sections(sections, _MOST_BYTES - _size(lines))
-    return "\n".join([*lines, ""])
+    changes, cut_notice = _sections(sections, budget - _size(lines))
+    return "\n".join([*top, *cut_notice, *lines, *changes, ""])
 
 
 def code(text: str) -> str:
@@ -177,55 +190,104 @@ def _result_row(name: str, result: str, detail: str, callouts: Iterable[Callout]
     return _row(code(name), result, _prose(detail[:300]))
 
 
-def _sections(sections: Sequence[Section], budget: int) -> list[str]:
-    """Render sections with equal shares. Earlier ones also get the bytes that later ones spare."""
+def _sections(sections: Sequence[Section], budget: int) -> tuple[list[str], list[str]]:
+    """Return the lines of the sections that fit, and those of the notice on what does not."""
     share = max(budget // max(len(sections), 1), _LEAST_SECTION_BYTES)
-    sizes = [_size(_section(section, share)) for section in sections]
-    tables = []
-    ending: list[str] = []
-    for number, section in enumerate(sections):
-        if budget < min(sizes[number], _LEAST_SECTION_BYTES):
-            rest = count(len(sections) - number, "more root module")
-            ending += ["", f"The changes of {rest} are in the log."]
-            break
-        guaranteed = min(share, budget)
-        spare = budget - sum(sizes[number + 1 :])
-        added = _section(section, max(guaranteed, spare))
-        tables.append(added)
-        budget -= _size(added)
+    heads = [_head_of(section, share // 2) for section in sections]
+    rows = list(map(_rows_of, sections))
+    lengths = _count_fitting(heads, rows, budget)
+
+    tables, diffs, omitted = [], [], []
+    for section, head, own_rows, length in zip(sections, heads, rows, lengths, strict=True):
+        left_out = [change for row in own_rows[length:] for change in row.changes]
+        if left_out:
+            omitted.append(left_out)
+        if length or not section.name:
+            tables.append(head + _change_table(own_rows[:length], len(left_out)))
+            diffs.append(section.diffs)
 
     # Values get only what the tables leave.
-    folds, omitted = fold_all([section.diffs for section in sections[: len(tables)]], budget)
-    if omitted:
-        ending += [
-            "",
-            f"**The values of {count(omitted, 'change')} do not fit here; see the log.**",
-        ]
+    folds, omitted_values = fold_all(diffs, budget - sum(map(_size, tables)))
     lines = []
     for table, fold in zip(tables, folds, strict=True):
         lines += table + fold
-    return lines + ending
+    return lines, _cut_notice(omitted, omitted_values)
 
 
-def _section(section: Section, budget: int) -> list[str]:
-    lines = ["", f"#### {code(section.name)}"] if section.name else []
-    lines += _bullets(section.notices, budget // 2)
+def _head_of(section: Section, budget: int) -> list[str]:
+    heading = ["", f"#### {code(section.name)}"] if section.name else []
+    return heading + _bullets(section.notices, budget)
+
+
+def _rows_of(section: Section) -> list[_ChangeRow]:
+    """Return the rows of a section: destructive changes first, and default tags last."""
     rows = []
     retagged = defaultdict(list)
-    for change in section.changes:
+    for change in sorted(section.changes, key=lambda change: not change.destroys):
         if change.default_tags:
-            retagged[change.default_tags].append(code(change.address))
+            retagged[change.default_tags].append(change)
         else:
-            rows.append(_row(change.action, code(change.address), change.details(code)))
-    for keys, objects in retagged.items():
+            text = _row(change.action, code(change.address), change.details(code))
+            rows.append(_ChangeRow(text, [change]))
+    for keys, changes in retagged.items():
+        objects = listed([code(change.address) for change in changes], 3)
         tags = listed(list(map(code, keys)))
-        rows.append(_row("update", listed(objects, 3), f"only default tags: {tags}"))
-    return lines + _table(("Action", "Address", "Details"), rows, budget - _size(lines))
+        rows.append(_ChangeRow(_row("update", objects, f"only default tags: {tags}"), changes))
+    return rows
+
+
+def _count_fitting(
+    heads: Sequence[list[str]], rows: Sequence[list[_ChangeRow]], budget: int
+) -> list[int]:
+    """Return how many rows of each section fit.
+
+    The sections take turns, so that a large one does not crowd out the others. All destructive rows
+    have their turns first.
+    """
+    turns = sorted(
+        (not row.changes[0].destroys, position, number)
+        for number, own_rows in enumerate(rows)
+        for position, row in enumerate(own_rows)
+    )
+    lengths = [0] * len(rows)
+    for _, position, number in turns:
+        budget -= _size([rows[number][position].text])
+        if position == 0:
+            budget -= _size(heads[number]) + _TABLE_OVERHEAD_BYTES
+        if budget < 0:
+            break
+        lengths[number] += 1
+    return lengths
+
+
+def _change_table(rows: Sequence[_ChangeRow], omitted: int) -> list[str]:
+    lines = [row.text for row in rows]
+    if omitted:
+        lines.append(_MORE_ROWS.format(omitted))
+    return _with_headings(("Action", "Address", "Details"), lines)
+
+
+def _cut_notice(omitted: Sequence[Sequence[ChangeRecord]], omitted_values: int) -> list[str]:
+    """Count what a summary leaves out. `omitted` has the changes of each root module."""
+    parts = []
+    if omitted:
+        changes = [change for of_root in omitted for change in of_root]
+        where = count(len(omitted), "root module")
+        parts.append(f"{count(len(changes), 'change')} in {where} ({describe(changes)})")
+    if omitted_values:
+        parts.append(f"the values of {count(omitted_values, 'change')}")
+    if not parts:
+        return []
+    left_out = ", and ".join(parts)
+    return ["", f"**This summary is cut.** It leaves out {left_out}. The log has the whole plan."]
 
 
 def _table(headings: Sequence[str], rows: Sequence[str], budget: int) -> list[str]:
-    shown = _fitting(rows, budget - _TABLE_OVERHEAD_BYTES, "| | and {:,} more | |")
-    return ["", _row(*headings), "|---|---|---|", *shown] if rows else []
+    return _with_headings(headings, _fitting(rows, budget - _TABLE_OVERHEAD_BYTES, _MORE_ROWS))
+
+
+def _with_headings(headings: Sequence[str], rows: Sequence[str]) -> list[str]:
+    return ["", _row(*headings), "|---|---|---|", *rows] if rows else []
 
 
 def _bullets(notices: Sequence[str], budget: int) -> list[str]:
