@@ -130,7 +130,7 @@ def test_a_review_is_applied_in_another_checkout(repository, service, file):
     repository.root("added", 'R "a" {}')
     done = repository.kl(f"apply -recursive {file}", 1)
     assert done.results == dict.fromkeys(["added", "app", "dns"], "stopped")
-    assert done.table["added"][1] == "it is not in the review; review again"
+    assert done.table["added"][1].endswith("it is not in the review; review again")
     assert "differ from the reviewed ones: terraform.tfvars (new);" in done.table["app"][1]
     assert "its [[root]] table" in done.table["dns"][1]
 

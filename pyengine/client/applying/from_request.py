@@ -126,7 +126,8 @@ def _attempt(
     last = planned.last
     manifest = saved_plan.describe(root, planned, planner.fallback, is_plain=request.is_plain)
     abort = partial(_end_unapplied, planner, "aborted", manifest=manifest)
-    must_apply = request.is_plain or last.needs_apply or has_hidden_write(root, request, planned)
+    has_work = request.is_plain or last.needs_apply or has_hidden_write(root, request, planned)
+    must_apply = has_work and not request.is_read_only
     if must_apply and root.binary.interrupts:  # Terraform has finished the plan regardless
         failure = Failure(FAILED, "the plan was interrupted")
         return abort(Attempt(planned, failure, error=KeyboardInterrupt()))

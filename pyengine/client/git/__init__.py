@@ -21,6 +21,12 @@ def current_commit(directory: Path) -> str | None:
     return found.decode().strip() if found else None
 
 
+def current_tree(directory: Path) -> str | None:
+    """Return the ID of all files of the commit that is checked out."""
+    found = output(directory, "rev-parse", "--verify", "HEAD^{tree}")
+    return found.decode().strip() if found else None
+
+
 def origin_url(directory: Path) -> str | None:
     """Return the URL of the remote `origin`. It may contain credentials."""
     found = output(directory, "config", "--get", "remote.origin.url")

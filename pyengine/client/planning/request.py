@@ -45,6 +45,8 @@ class Request:
     is_approved: bool = False
     # With `is_recursive`: a review file bounds the apply.
     has_review: bool = False
+    # With `has_review`: the review allows only an empty plan, and not even that one is applied.
+    is_read_only: bool = False
     # With `changed`: plan all blocks and use no receipts, as -recursive does without -changed.
     full: bool = False
     # The plan is part of a run with -recursive, which checks policies and reports conflicts with

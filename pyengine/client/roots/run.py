@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from pyengine.client import git
 from pyengine.client.git.work_tree import read_work_tree
 from pyengine.client.invocation import Invocation
 from pyengine.client.planning.guards.judging import judge
@@ -60,9 +61,10 @@ def run_repository(
     if options.plan_json:
         plan_json.create_directory(options.plan_json)
     review_id = options.review.id if options.review else str(uuid.uuid4())
+    tree = None
     if options.out or options.review:
-        keys = repository.servers.review_keys(repository.heads, review_id)
-        options = replace(options, review_id=review_id, review_keys=keys)
+        tree = git.current_tree(repository.top)
+        options = _with_review(repository, options, review_id, tree)
     # The files are hashed first, so that an edit during the plan does not count as reviewed.
     digests = _hash_roots(repository, options) if options.out else {}
 
@@ -93,7 +95,7 @@ def run_repository(
         refusal = judge(EndedRun(repository, request, outcomes, policies)).refusal
 
     if options.out:
-        review = review_of(review_id, repository, outcomes, digests, request, policies)
+        review = review_of(review_id, repository, outcomes, digests, request, policies, tree)
         review.write(options.out)
     if options.plan_json:
         plan_json.write_index(
@@ -138,6 +140,19 @@ def _request_for_roots(given: Request, options: RunOptions) -> Request:
         has_review=has_review,
         is_recursive=True,
         refreshes=terraform_flags.is_on(flags, "-refresh", default=refreshes),
+    )
+
+
+def _with_review(
+    repository: Repository, options: RunOptions, review_id: str, tree: str | None
+) -> RunOptions:
+    """Add what the roots need to write or to apply a review. `tree` is git's for this checkout."""
+    reviewed_tree = options.review.tree if options.review else None
+    return replace(
+        options,
+        review_id=review_id,
+        review_keys=repository.servers.review_keys(repository.heads, review_id),
+        has_other_commit=bool(tree and reviewed_tree and tree != reviewed_tree),
     )
 
 

@@ -68,6 +68,10 @@ class Variables:
         """Add an assignment from the environment, a flag or a prompt. It overrides earlier ones."""
         self.texts.setdefault(name, []).append(b'raw "%s"' % os.fsencode(value))
 
+    def is_given(self, name: str) -> bool:
+        """Return whether a variable has its value from the environment, a flag or a prompt."""
+        return name in self.texts and self.texts[name][-1].startswith(b'raw "')
+
     def was_edited(self) -> bool:
         """Return whether a file was saved, added or removed since it was read."""
         paths = [*self._stamps, *self._automatic_files()]

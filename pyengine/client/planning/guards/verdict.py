@@ -53,7 +53,7 @@ class Effect(Enum):
 class Guard(Enum):
     """A reason to refuse a plan. The value completes a sentence that starts with "The plan"."""
 
-    OTHER_INPUTS = "would have another state, or other files or variables, than the review"
+    OTHER_INPUTS = "has reviewed changes, but would have another state, or other files or variables"
     STILL_READ = "would destroy a root that another one reads"
     NOT_SKIPPED = (
         "mixes a revert with your own change, or consists of reverts that you may have intended"

@@ -101,6 +101,11 @@ def records_of(plan: Plan) -> list[ChangeRecord]:
     return sorted(found, key=lambda change: (not change.destroys, change.address))
 
 
+def has_effects(changes: Iterable[ChangeRecord]) -> bool:
+    """Return whether an apply would do more than read data sources."""
+    return any(change.kind != "data" for change in changes)
+
+
 def addresses_in(changes: Sequence[ChangeRecord]) -> list[str]:
     """Return the new and the former addresses of some changes."""
     former = [change.moved_from for change in changes if change.moved_from]

@@ -27,6 +27,7 @@ import msgspec
 from pyengine.client.configuration.graph.bodies import provisioned_actions, read_body
 from pyengine.client.configuration.graph.demands import Part
 from pyengine.client.configuration.graph.dependencies import ALL
+from pyengine.client.configuration.graph.remote_states import is_remote_state
 from pyengine.client.configuration.graph.secret_flow import is_login
 from pyengine.client.configuration.graph.value_flow import (
     AnyRead,
@@ -46,7 +47,7 @@ from pyengine.client.policies.plan_json import Json
 from pyengine.client.roots.outcome import BoundInput
 from pyengine.client.roots.reviewing.digests import count_filled, keyed_hash
 from pyengine.client.roots.reviewing.hidden_arguments import Argument
-from pyengine.client.roots.reviewing.inputs import Input, PlanInputs
+from pyengine.client.roots.reviewing.inputs import Input, PlanInputs, is_listed, starts_of
 from pyengine.client.roots.reviewing.provider_inputs import read_provider
 
 _encode: Final = msgspec.json.Encoder(order="sorted").encode
@@ -79,7 +80,7 @@ class Differences:
     def _by_start(self) -> dict[str, set[str]]:
         found = defaultdict(set)
         for name in self.recorded:
-            for start in _starts_of(name):
+            for start in starts_of(name):
                 found[start].add(name)
         return found
 
@@ -102,7 +103,7 @@ class ReviewInputs:
         """`reads_schemas` is for `record`, which decides what a provider's credentials are."""
         self._binary = module.binary if reads_schemas else None
         self._module, self._configuration, self._unbound = module, module.configuration, unbound
-        self._flow = ValueFlow(self._configuration)
+        self._flow, self._variables = ValueFlow(self._configuration), variables
         self.of_plan = PlanInputs(self._configuration, variables, planned, changes, unbound)
         self._look_up, self.reads = cache(self.of_plan.of), cache(self._find_reads)
         # What the values without a digest read, and the masked attributes that have one.
@@ -131,7 +132,7 @@ class ReviewInputs:
     def record(self, key: bytes, *, binds_secrets: bool) -> dict[str, BoundInput]:
         """Return the inputs for a review file."""
         recorded = {}
-        for name, found in sorted(self._collect_all().items()):
+        for name, found in sorted(self._collect(self._all_reads()).items()):
             is_secret = found.is_secret and not self.is_listed(name)
             recorded[name] = BoundInput(
                 _digest_of(key, name, found),
@@ -142,7 +143,7 @@ class ReviewInputs:
 
     def compare(self, key: bytes, reviewed: Mapping[str, BoundInput]) -> Differences:
         """Return how the inputs of an apply differ from the recorded ones."""
-        current = self._collect_all()
+        current = self._collect(self._all_reads())
         differences = Differences(set(reviewed))
         for name, bound in reviewed.items():
             found = current.get(name, Input(None))
@@ -176,10 +177,26 @@ class ReviewInputs:
         excused = [place for place in self._masked if self.is_excused(*place, differences)]
         return {read for read, _ in self._trace(excused, differences)}
 
+    def is_from_other_runs(self, block: Node, name: str) -> bool:
+        """Return whether an attribute reads what runs have stored, and nothing that a job sets."""
+        reads = self._with_behind(self.reads(block, name))
+        return any(map(_is_stored, reads)) and not any(map(self._may_be_set_by_job, reads))
+
+    def are_from_other_runs(self, names: Iterable[str]) -> bool:
+        """Return whether one of these inputs is an upstream output, or a part of a resource."""
+        reads = self._with_behind(self._all_reads())
+        stored = {self.of_plan.name_of(read) for read in reads if _is_stored(read)}
+        return any(not stored.isdisjoint(starts_of(name)) for name in names)
+
     def is_listed(self, name: str) -> bool:
         """Return whether `unbound_attributes` has an input."""
-        # The entry "data" means an argument with that name, and not all data sources.
-        return any(start in self._unbound for start in _starts_of(name) if start != "data")
+        return is_listed(name, self._unbound)
+
+    def _may_be_set_by_job(self, read: AnyRead) -> bool:
+        """Return whether two jobs can read other values with the same configuration and states."""
+        if isinstance(read, Read) and read.node.kind == "var":
+            return not read.node.module and self._variables.is_given(read.node.name)
+        return not _is_stored(read)
 
     def _add_provider(self, provider: Node) -> Reads:
         """Record a provider's credentials. Return the reads of its settings, and of theirs."""
@@ -240,20 +257,24 @@ class ReviewInputs:
     def _is_freed(self, reads: Reads, differences: Differences) -> bool:
         return bool(differences.free) and not differences.free.isdisjoint(self._collect(reads))
 
-    def _collect_all(self) -> dict[str, Input]:
+    def _all_reads(self) -> Reads:
         masked = (self._reads_of_masked(*place) for place in self._masked)
-        return self._collect(self._unknown.union(*masked))
+        return self._unknown.union(*masked)
 
     def _collect(self, reads: Reads) -> dict[str, Input]:
         """Return the inputs of some reads, and all those behind them."""
         inputs: dict[str, Input] = {}
+        for read in self._with_behind(reads):
+            inputs |= self._look_up(read)
+        return inputs
+
+    def _with_behind(self, reads: Reads) -> Reads:
         todo, seen = list(reads), set(reads)
         while todo:
-            read = todo.pop()
-            inputs |= self._look_up(read)
-            todo += self._behind(read) - seen
-            seen |= self._behind(read)
-        return inputs
+            behind = self._behind(todo.pop())
+            todo += behind - seen
+            seen |= behind
+        return seen
 
     def _behind(self, read: AnyRead) -> Reads:
         """Return the reads of a data source's arguments, or of the one that a resource returns."""
@@ -290,6 +311,11 @@ def is_variable(name: str) -> bool:
     return name.startswith("var.")
 
 
+def _is_stored(read: AnyRead) -> bool:
+    """Return whether a read takes an upstream output or a resource, which all jobs share."""
+    return isinstance(read, Read) and (read.node.kind == "resource" or is_remote_state(read.node))
+
+
 def _digest_of(key: bytes, name: str, found: Input) -> str:
     return keyed_hash(key, "input", name, _encode(_as_strings(found.value)).decode())[:32]
 
@@ -303,11 +329,3 @@ def _as_strings(value: Json) -> Json:
     if isinstance(value, bool):
         return "true" if value else "false"
     return None if value is None else str(value)
-
-
-def _starts_of(name: str) -> list[str]:
-    """Return the names that cover an input: its own, and those of the values around it."""
-    if name.startswith("file:"):
-        return [name]
-    steps = name.split(".")
-    return [".".join(steps[:length]) for length in range(1, len(steps) + 1)]

@@ -2,6 +2,10 @@
 
 The server compares them, by the rules in sql/functions/reviews/unreviewed_values.sql.
 bound_inputs.py covers those that it cannot compare.
+
+A stop names the entries of `unbound_attributes` that would avoid it. But an entry frees its value
+for good, so that advice is left out if a colleague's work can explain the difference: after another
+commit, and for a value that comes from an upstream output or from a resource.
 """
 
 from collections.abc import Callable, Iterable
@@ -93,7 +97,7 @@ def _compare(
         unbound,
     )
     differences = inputs.compare(task.options.review_keys[task.root], reviewed.inputs or {})
-    if reason := _name_differences(plan, planned, inputs, differences, reviewed):
+    if reason := _name_differences(task, plan, planned, inputs, differences, reviewed):
         return escaped(reason)
     if names := ", ".join(sorted(differences.free)):
         notices.append(escaped(f"these inputs differ from the review, and are free: {names}"))
@@ -102,6 +106,7 @@ def _compare(
 
 
 def _name_differences(
+    task: RootTask,
     plan: Plan,
     planned: PlanValues,
     inputs: ReviewInputs,
@@ -134,9 +139,25 @@ def _name_differences(
         reason = f"these inputs differ from the reviewed ones: {listed(other)}"
     else:
         return None
+
     if reviewed.result == Status.INCOMPLETE.value:
         return f"its review was incomplete, and {reason}; review again"
-    return f"{reason}; review again; {reviewed.advise_freeing(entries | causes)}"
+    is_explained = _may_be_colleague(task, planned, inputs, causes)
+    advice = "" if is_explained else f"; {reviewed.advise_freeing(entries | causes)}"
+    return f"{reason}; review again{advice}"
+
+
+def _may_be_colleague(
+    task: RootTask, planned: PlanValues, inputs: ReviewInputs, causes: set[str]
+) -> bool:
+    """Return whether another merge or run can explain a value or an input that differs."""
+    if task.options.has_other_commit or inputs.are_from_other_runs(causes):
+        return True
+    return any(
+        inputs.is_from_other_runs(node_of(address), difference.path.partition(".")[0])
+        for address, differences in planned.unreviewed.items()
+        for difference in differences
+    )
 
 
 def _stopping_empty_plan(inputs: ReviewInputs, causes: set[str]) -> set[str]:

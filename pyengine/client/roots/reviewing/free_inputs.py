@@ -3,10 +3,15 @@
 Whatever reaches an apply is bound, or the summary names it. bound_inputs.py binds the inputs that
 have a value in the plan. This file takes the same reads, and names each that has got no digest or
 may differ from it.
+
+Some free inputs belong to the job, or only sign in. All others are *shared*: another merge can
+change them, through a file or an upstream root. So bounds.py applies a root with a shared input
+only if no merge has come between.
 """
 
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
+from typing import Final
 
 from pyengine.client.configuration.graph.dependencies import Configuration
 from pyengine.client.configuration.graph.remote_states import is_remote_state
@@ -19,8 +24,7 @@ from pyengine.client.notices import FREE_INPUTS
 from pyengine.client.planning.preparing.root_module import RootModule
 from pyengine.client.planning.values.masking import COMPOSING, PlanValues
 from pyengine.client.roots.outcome import BoundInput, RootOutcome
-from pyengine.client.roots.reviewing.bound_inputs import ReviewInputs
-from pyengine.client.roots.reviewing.inputs import selection_of
+from pyengine.client.roots.reviewing.bound_inputs import ReviewInputs, is_variable
 from pyengine.client.roots.running.work import RootTask
 
 
@@ -34,10 +38,11 @@ class Reason(StrEnum):
     DEFERRED = "read during the apply"
     NOT_EVALUATED = "not evaluated"
     UNKNOWN_SYNTAX = "unknown syntax"
-    NEW_OUTPUTS = "if added after the review"
 
 
 _Free = tuple[str, Reason]
+# The user has declared these free, or no plan ever has their values.
+_UNSHARED: Final = (Reason.LISTED, Reason.EPHEMERAL, Reason.CREDENTIALS)
 
 
 def bind_inputs(
@@ -67,6 +72,15 @@ def bind_inputs(
     outcome.free_inputs = {name: reason.value for name, reason in free.items()}
     names = ", ".join(f"{name} ({reason})" for name, reason in free.items())
     return [f"{FREE_INPUTS}{names}"] if free else []
+
+
+def find_shared(free_inputs: Mapping[str, str]) -> list[str]:
+    """Return the names of the free inputs that another merge can change."""
+    return [
+        name
+        for name, reason in free_inputs.items()
+        if reason not in _UNSHARED and not is_variable(name)
+    ]
 
 
 class _FreeInputs:
@@ -103,8 +117,6 @@ class _FreeInputs:
         elif is_remote_state(read.node):
             for name in self._inputs.of_plan.partly_unknown(read):
                 yield name, Reason.NOT_EVALUATED
-            if selection_of(read) == ("outputs",):
-                yield f"outputs of {show(read.node)}", Reason.NEW_OUTPUTS
 
     def _of_file(self, read: FileRead) -> Iterator[_Free]:
         name, files = self._name_of(read), self._inputs.of_plan.files_of(read)

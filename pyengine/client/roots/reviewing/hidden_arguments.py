@@ -23,13 +23,21 @@ Argument = tuple[Node, str]
 def find_hidden_arguments(
     configuration: Configuration, plan: Plan, planned: PlanValues
 ) -> list[Argument]:
-    """Return the provider blocks that a plan's changes rest on, and their write-only arguments."""
+    """Return the arguments that decide where and how a plan's changes are made.
+
+    Those are the provider blocks, the choice among a provider's instances, the write-only
+    arguments, and the conditions of actions.
+    """
     if configuration.unreadable:
         return []
-    found = {(provider, ALL) for provider in _find_providers(configuration, plan)}
+    needed = _find_needed(configuration, plan)
+    found = {(node, ALL) for node in needed if node.kind == "provider"}
+    found.update(_find_provider_choices(configuration, needed))
     for block, objects in _find_written(planned.plan_json).items():
         if block in configuration:
             names = {ALL} if planned.omission else find_write_only(configuration, block, objects)
+            if plan.invocations:
+                names.add("lifecycle")
             found.update((block, name) for name in names)
     return sorted(found)
 
@@ -71,16 +79,24 @@ def _find_written(plan: PlanJson) -> dict[Node, list[Json]]:
     return written
 
 
-def _find_providers(configuration: Configuration, plan: Plan) -> set[Node]:
-    """Return the providers of the changed objects and the actions, and of all that those read."""
+def _find_needed(configuration: Configuration, plan: Plan) -> set[Node]:
+    """Return the changed blocks and the actions, all that those read, and their providers."""
     start = set(map(node_of, plan.invocations))
     for change in plan.changes:
         if change.is_managed and change.is_removal:
             start.update(_stored_provider(configuration, change))
         elif change.node.kind in ("resource", "data") and not change.is_removal:
             start.add(change.node)
-    needed = configuration.closure(node for node in start if node in configuration)
-    return {node for node in needed if node.kind == "provider"}
+    return configuration.closure(node for node in start if node in configuration)
+
+
+def _find_provider_choices(configuration: Configuration, needed: set[Node]) -> Iterator[Argument]:
+    """Yield the arguments that may select a provider's instance by a key, as OpenTofu allows."""
+    for node in needed if configuration.is_tofu else ():
+        if node.is_object and "provider" in read_body(configuration, node):
+            yield node, "provider"
+        elif node.kind == "passed":
+            yield node, "value"
 
 
 def _stored_provider(configuration: Configuration, change: PlannedChange) -> list[Node]:

@@ -15,7 +15,9 @@ The names of inputs are what a stop reports, and what `unbound_attributes` takes
     var.tag
     module.web.data.aws_ami.base.id
     data.terraform_remote_state.net.outputs.vpc_id
+    data.terraform_remote_state.net.outputs.(names)
     aws_instance.bastion.public_ip
+    aws_iam_user.team.(instances)
     file:build/image.txt
     file(local.path) in local.settings
 """
@@ -85,11 +87,7 @@ class PlanInputs:
 
     def name_of(self, read: AnyRead) -> str:
         """Return the name of the input that a read takes, or the start of all their names."""
-        if isinstance(read, Untraced):
-            return read.name
-        if isinstance(read, Read):
-            return ".".join([show(read.node), *selection_of(read)])
-        return self._name_path(read, read.pattern) if read.is_literal else read.describe()
+        return name_input(self._configuration, read)
 
     def of(self, read: AnyRead) -> dict[str, Input]:
         """Return the known inputs that a read takes, by name."""
@@ -132,11 +130,11 @@ class PlanInputs:
         paths = self._computed_paths.of_term(read.item, term)
         if paths is None:
             return None
-        return [path for path in paths if self._name_path(read, path) not in self._unbound]
-
-    def _name_path(self, read: FileRead, pattern: str) -> str:
-        directory = self._configuration.module_path(read.item.module)
-        return f"file:{os.path.normpath(pattern.replace(MODULE, directory))}"
+        return [
+            path
+            for path in paths
+            if _name_path(self._configuration, read, path) not in self._unbound
+        ]
 
     def _contents(self, read: FileRead) -> dict[str, Input]:
         files = self.files_of(read)
@@ -174,6 +172,8 @@ class PlanInputs:
             marked |= {path[0] for path in true_paths(instance.sensitive_values) if path}
 
         inputs = {}
+        if is_remote_state(read.node) and selection_of(read) == ("outputs",):
+            inputs[f"{self.name_of(read)}.(names)"] = Input(_output_names(instances))
         for path, value in _select(read, instances).items():
             name = ".".join([show(read.node), *path])
             is_marked = path[0] in marked or name in self._planned.secret_inputs
@@ -185,11 +185,14 @@ class PlanInputs:
         """Return the attributes of a resource that the review leaves as they are.
 
         Drift or another run may change them. None counts as a secret, because all jobs share them.
+        Another run may also add an instance, so even a read of no kept attribute is an input.
         """
-        inputs = {}
-        for path, values in _select(read, self._instances[read.node]).items():
+        instances = self._instances[read.node]
+        unchanged = {instance.address for instance in instances} - self._reviewed.keys()
+        inputs = {self.name_of(read): Input(sorted(unchanged))}
+        for path, values in _select(read, instances).items():
             kept = {key: value for key, value in values.items() if self._keeps(key, path[0])}
-            if kept and path != INSTANCES:  # the reviewed changes bind those
+            if kept and path != INSTANCES:
                 inputs[".".join([show(read.node), *path])] = Input(kept)
         return inputs
 
@@ -201,11 +204,47 @@ class PlanInputs:
         return is_in_place and {attribute, ALL}.isdisjoint(change.attributes)
 
 
+def name_input(configuration: Configuration, read: AnyRead) -> str:
+    """Return the name of the input that a read takes, or the start of all their names."""
+    if isinstance(read, Untraced):
+        return read.name
+    if isinstance(read, Read):
+        return ".".join([show(read.node), *selection_of(read)])
+    return _name_path(configuration, read, read.pattern) if read.is_literal else read.describe()
+
+
+def is_listed(name: str, unbound: Sequence[str]) -> bool:
+    """Return whether the entries of `unbound_attributes` cover an input."""
+    # The entry "data" means an argument with that name, and not all data sources.
+    return any(start in unbound for start in starts_of(name) if start != "data")
+
+
+def starts_of(name: str) -> list[str]:
+    """Return the names that cover an input: its own, and those of the values around it."""
+    if name.startswith("file:"):
+        return [name]
+    steps = name.split(".")
+    return [".".join(steps[:length]) for length in range(1, len(steps) + 1)]
+
+
 def selection_of(read: Read) -> tuple[str, ...]:
     """Return the steps to the attribute that a read takes, or to one key of it."""
     if is_remote_state(read.node) and read.path[:1] not in (("outputs",), INSTANCES):
         return ("outputs",)
     return read.path[:2]
+
+
+def _name_path(configuration: Configuration, read: FileRead, pattern: str) -> str:
+    directory = configuration.module_path(read.item.module)
+    return f"file:{os.path.normpath(pattern.replace(MODULE, directory))}"
+
+
+def _output_names(instances: list[PriorResource]) -> dict[str, list[str]]:
+    """Return which outputs each instance of a remote state has. A new one has no input yet."""
+    return {
+        instance.address: sorted(decode_values(instance.values).get("outputs") or ())
+        for instance in instances
+    }
 
 
 def _is_json(value: Value) -> bool:

@@ -22,7 +22,7 @@ import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
 from pyengine.client.configuration.syntax.addresses import Node
-from pyengine.client.planning.reporting.change_records import ChangeRecord
+from pyengine.client.planning.reporting.change_records import ChangeRecord, has_effects
 from pyengine.client.planning.request import Request
 from pyengine.client.planning.values.diff import ChangeValues
 from pyengine.client.policies.report import Report
@@ -40,7 +40,7 @@ from pyengine.text.wording import listed
 
 FORMAT: Final = "kilolock-review"
 # An apply refuses any other version. Raise it when a file binds more, or its digests change.
-_VERSION: Final = 9
+_VERSION: Final = 10
 _MOST_ENTRIES: Final = 10
 
 
@@ -79,9 +79,9 @@ class ReviewedRoot(Struct, frozen=True):
     inputs: dict[str, BoundInput] | UnsetType = UNSET
     # The inputs that it leaves free, each with the reason (free_inputs.py).
     free_inputs: dict[str, str] | UnsetType = UNSET
-    # If it has changes: the version of each provider, by its source.
+    # If it has a plan: the version of each provider, by its source.
     providers: dict[str, str] | UnsetType = UNSET
-    # If it has changes: the digest of each module's configuration files, by its address.
+    # If it has a plan: the digest of each module's configuration files, by its address.
     modules: dict[str, str] | UnsetType = UNSET
     # And the digest of each downloaded module's release (releases.py).
     releases: dict[str, str] | UnsetType = UNSET
@@ -89,6 +89,8 @@ class ReviewedRoot(Struct, frozen=True):
     unchanged_digests: list[str] | UnsetType = UNSET
     # True if it could not be planned before the apply of an upstream root.
     waiting: bool | UnsetType = UNSET
+    # True if its apply must store a setting such as `create_before_destroy`, even without changes.
+    outdated_settings: bool | UnsetType = UNSET
 
     def advise_freeing(self, entries: Iterable[str]) -> str:
         """Return the line of .kl.toml that also frees these attributes or inputs, as advice."""
@@ -131,6 +133,9 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     # The plan's -only and -exclude.
     only: list[str]
     exclude: list[str]
+    # Git's ID of the files of the checked-out commit. A squash or a rebase keeps it, unless it adds
+    # another merge. It is unset outside git.
+    tree: str | UnsetType = UNSET
     roots: list[ReviewedRoot]
     # It reveals corruption or a careless edit. It is no signature, so it does not prevent forgery.
     checksum: str = ""
@@ -139,6 +144,11 @@ class Review(Struct, frozen=True, kw_only=True, dict=True):
     def by_name(self) -> dict[str, ReviewedRoot]:
         """Return the roots by name."""
         return {root.name: root for root in self.roots}
+
+    def is_idle(self, name: str) -> bool:
+        """Return whether the review has nothing to apply in a root, or lacks that root."""
+        reviewed = self.by_name.get(name)
+        return reviewed is None or not (has_effects(reviewed.changes) or reviewed.outdated_settings)
 
     def write(self, path: Path) -> None:
         """Write the file as indented JSON."""
@@ -159,6 +169,7 @@ def review_of(
     digests: Mapping[DiscoveredRoot, RootDigest],
     request: Request,
     policies: Report,
+    tree: str | None,
 ) -> Review:
     """Return the review of a plan. It omits the message of a failure, which may quote a value."""
     roots = [
@@ -178,13 +189,14 @@ def review_of(
             sealed_values=outcome.sealed_values or UNSET,
             unbound_attributes=list(digests[root].unbound) or UNSET,
             hidden_arguments=outcome.hidden_arguments or UNSET,
-            providers=outcome.providers or UNSET,
+            providers=outcome.providers if outcome.plan else UNSET,
             inputs=outcome.inputs or UNSET,
             free_inputs=outcome.free_inputs or UNSET,
             modules=outcome.modules or UNSET,
             releases=outcome.releases or UNSET,
             unchanged_digests=outcome.unchanged_digests or UNSET,
             waiting=outcome.is_waiting or UNSET,
+            outdated_settings=outcome.has_outdated_settings or UNSET,
             variables=(outcome.changes and find_given(root, digests[root].unbound)) or UNSET,
         )
         for root, outcome in outcomes.items()
@@ -199,6 +211,7 @@ def review_of(
         destroy=repository.is_destroy,
         only=repository.only,
         exclude=repository.exclude,
+        tree=tree or UNSET,
         roots=roots,
     )
 

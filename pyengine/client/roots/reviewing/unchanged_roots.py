@@ -51,8 +51,8 @@ def is_as_reviewed(task: RootTask) -> bool:
     root, review = task.root, task.options.review
     if review is None or (task.request.refreshes and not review.refresh):
         return False
-    reviewed = review.by_name[root.name]
-    if reviewed.result != Status.UNCHANGED.value or not reviewed.unchanged_digests:
+    reviewed = review.by_name.get(root.name)
+    if not (reviewed and reviewed.result == Status.UNCHANGED.value and reviewed.unchanged_digests):
         return False
     if _may_have_lost_objects(task, review):
         return False

@@ -15,6 +15,7 @@ from pyengine.client.invocation import FAILED, STOPPED, Failure
 from pyengine.client.planning.entry import Planned
 from pyengine.client.planning.preparing.root_module import RootModule
 from pyengine.client.roots.outcome import RootOutcome, Status
+from pyengine.client.roots.reviewing.bounds import is_read_only
 from pyengine.client.roots.reviewing.effects import Effects
 from pyengine.client.roots.running.cases import RootToApply
 from pyengine.client.roots.running.results import conclude_failure, conclude_success, outcome_of
@@ -28,6 +29,8 @@ class RootApply:
     _case: RootToApply
 
     def __init__(self, task: RootTask, module: RootModule) -> None:
+        if is_read_only(task, module):
+            task = replace(task, request=replace(task.request, is_read_only=True))
         self._task = task
         self._module = module
 
@@ -85,6 +88,8 @@ class RootApply:
 
 def _succeeded(task: RootTask, module: RootModule, planned: Planned) -> RootOutcome:
     outcome = conclude_success(task, module, planned)
-    if planned.last.needs_apply:
+    if task.request.is_read_only:
+        outcome.status = Status.UNCHANGED
+    elif planned.last.needs_apply:
         outcome.status = Status.APPLIED
     return outcome

@@ -54,10 +54,12 @@ class RootAtTurn(Case):
         self._repository, self._order = repository, order
 
     def name_other_inputs(self) -> str | None:
-        """Say how the root differs from the reviewed one."""
+        """Say how the root differs from the reviewed one. An idle root is judged by its plan."""
         root, review = self._root, self._options.review
         assert review is not None
-        return find_difference(root, root.checkout, review, self._options.review_keys.get(root))
+        if review.is_idle(root.name):
+            return None
+        return find_difference(root, root.checkout, self._options)
 
     def name_readers(self) -> str | None:
         """Name the roots that still need the root's objects."""

@@ -9,10 +9,10 @@ the `Repository`. This happens to `app`:
    `network` has ended.
 3. In a plan, `_decide_plan` skips `app` if its receipt matches, and the output stays the same. If
    `network` plans a new value, `app` gets a preview. Otherwise it gets an ordinary plan.
-4. In an apply, `_decide_apply` does not run `app` if `network` is unfinished, and stops it if its
-   files differ from a review file. It skips `app` if the receipt still matches, or the review's
-   empty plan still holds. Otherwise `app` is planned on the outputs that are now stored, and
-   applied.
+4. In an apply, `_decide_apply` does not run `app` if `network` is unfinished, and stops it if a
+   review file has changes for it, but other files. It skips `app` if the receipt still matches, or
+   the review's empty plan still holds. Otherwise `app` is planned on the outputs that are now
+   stored, and applied.
 5. For a plan or an apply, `decide` returns `RootWork`, which the scheduler calls in a child
    process. There `RootTask.run` enters the directory and runs `init` if necessary, and `RootPlan`
    or `RootApply` does the rest. With -changed, an empty plan stores a new receipt.

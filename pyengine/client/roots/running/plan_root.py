@@ -29,6 +29,7 @@ from pyengine.client.roots.reviewing.digests import module_digests
 from pyengine.client.roots.reviewing.failures import find_failed_lookups, quote_error
 from pyengine.client.roots.reviewing.later_changes import read_version_id
 from pyengine.client.roots.reviewing.preview import PlannedState, preview
+from pyengine.client.roots.reviewing.provider_inputs import provider_versions
 from pyengine.client.roots.reviewing.releases import release_digests
 from pyengine.client.roots.root import DiscoveredRoot, name_roots
 from pyengine.client.roots.running.plan_conclusion import conclude_plan, conclude_preview
@@ -71,8 +72,9 @@ class RootPlan:
             outcome.mark_incomplete(str(reason))
 
         outcome.version_id = version_id
-        if self.task.options.out and (outcome.changes or outcome.has_outdated_settings):
+        if self.task.options.out and outcome.plan:
             key = self.task.options.review_keys[self.task.root]
+            outcome.providers = provider_versions(self.module.configuration)
             outcome.modules = module_digests(self.module.configuration, key)
             outcome.releases = release_digests(self.module.configuration, key)
         outcome.mark_incomplete_after(self.upstream.unfinished, self.task.outcomes)

@@ -14,7 +14,6 @@ from pyengine.client.roots.outcome import RootOutcome
 from pyengine.client.roots.reviewing.free_inputs import bind_inputs
 from pyengine.client.roots.reviewing.hidden_arguments import find_hidden_arguments
 from pyengine.client.roots.reviewing.plan_json import write_plan
-from pyengine.client.roots.reviewing.provider_inputs import provider_versions
 from pyengine.client.roots.reviewing.sealed_values import seal
 from pyengine.client.roots.reviewing.secret_outputs import SecretOutputs
 from pyengine.client.roots.running.work import RootTask
@@ -88,7 +87,6 @@ def _bind(
     key = task.options.review_keys[task.root]
     if not task.request.with_values:
         outcome.sealed_values = seal(values.changes, key)
-    outcome.providers = provider_versions(module.configuration)
     outcome.hidden_arguments = find_hidden_arguments(module.configuration, last.plan, values)
     return bind_inputs(task, module, outcome, values, key)
 

@@ -66,6 +66,8 @@ class RunOptions:
     # The ID of the review that is written or applied, and each root's key for it.
     review_id: str = ""
     review_keys: Mapping[DiscoveredRoot, bytes] = field(default_factory=dict, repr=False)
+    # Whether git shows that the checked-out commit has other files than the reviewed one.
+    has_other_commit: bool = False
 
 
 @dataclass(frozen=True)
