@@ -86,6 +86,8 @@ class RootOutcome:
     changes: list[ChangeRecord] = field(default_factory=list)
     # An apply must store a setting such as `create_before_destroy`, even without changes.
     has_outdated_settings: bool = False
+    # With -verify: all its changes differ in every job (reviewing/unbound_updates.py).
+    has_only_unbound_updates: bool = False
     # The masked values of its changes: in clear with -values, and else sealed for a review file.
     values: list[ChangeValues] = field(default_factory=list)
     sealed_values: str = ""

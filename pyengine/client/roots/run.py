@@ -108,7 +108,9 @@ def run_repository(
     if jobs.is_interrupted or missing or refusal:
         return EXIT_FAILED
     named = {root.name: outcome for root, outcome in outcomes.items()}
-    return report.exit_code(request.command, named, has_review=bool(options.out))
+    return report.exit_code(
+        request.command, named, has_review=bool(options.out), verifies=options.verify
+    )
 
 
 def list_roots(repository: Repository, given: Request, options: RunOptions) -> list[dict[str, Any]]:

@@ -31,6 +31,7 @@ Bounding the apply:
 
 Output:
 
+- unbound_updates.py finds the plans that do not count for the exit status of -verify.
 - conclusion.py ends a run with the table and the summary, which report.py formats.
 - plan_json.py writes the directory of -plan-json.
 """

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 from pyengine.client.notices import Callout, RoutineNotice, as_warning, is_warning
 from pyengine.client.planning.reporting import summary
-from pyengine.client.planning.reporting.change_records import totals
+from pyengine.client.planning.reporting.change_records import has_effects, totals
 from pyengine.client.planning.rounds.one_round import CHANGES
 from pyengine.client.reporter import RootTable
 from pyengine.client.roots.discovering.order import Order
@@ -61,17 +61,33 @@ def count_roots(outcomes: NamedOutcomes) -> str:
     return f"{count(len(outcomes), 'root')}: {', '.join(parts)}{note}"
 
 
-def exit_code(command: str, outcomes: NamedOutcomes, *, has_review: bool = False) -> int:
+def exit_code(
+    command: str, outcomes: NamedOutcomes, *, has_review: bool = False, verifies: bool = False
+) -> int:
     """Return the exit status of -detailed-exitcode."""
     statuses = {outcome.status for outcome in outcomes.values()}
     if any(status.is_failure for status in statuses) or Status.NOT_RUN in statuses:
         return EXIT_FAILED
-    if Status.INCOMPLETE in statuses:
-        return CHANGES if command == "plan" else EXIT_FAILED
     # A pipeline applies a review file only after this status.
     if has_review and any(outcome.has_outdated_settings for outcome in outcomes.values()):
         return CHANGES
+    if verifies:
+        return CHANGES if any(map(_is_unapplied, outcomes.values())) else 0
+    if Status.INCOMPLETE in statuses:
+        return CHANGES if command == "plan" else EXIT_FAILED
     return CHANGES if Status.CHANGED in statuses else 0
+
+
+def _is_unapplied(outcome: RootOutcome) -> bool:
+    """Return whether a root has work that an apply would end.
+
+    A root is incomplete only after an upstream root with changes, so those changes decide.
+    """
+    if outcome.has_only_unbound_updates:
+        return False
+    if outcome.changes:
+        return has_effects(outcome.changes)
+    return outcome.is_waiting or outcome.status is Status.CHANGED
 
 
 def notes(

@@ -16,6 +16,7 @@ from pyengine.client.roots.reviewing.hidden_arguments import find_hidden_argumen
 from pyengine.client.roots.reviewing.plan_json import write_plan
 from pyengine.client.roots.reviewing.sealed_values import seal
 from pyengine.client.roots.reviewing.secret_outputs import SecretOutputs
+from pyengine.client.roots.reviewing.unbound_updates import has_only_unbound_updates
 from pyengine.client.roots.running.work import RootTask
 from pyengine.client.terraform.masking import mask_keys
 from pyengine.client.terraform.plan_values import read_plan_values
@@ -23,7 +24,9 @@ from pyengine.client.terraform.plan_values import read_plan_values
 
 def needs_json(task: RootTask, module: RootModule) -> bool:
     """Return whether anything asks for the values of a plan."""
-    return bool(task.options.out) or _needs_schemas(task, module)
+    return (
+        bool(task.options.out) or _looks_for_unbound(task, module) or _needs_schemas(task, module)
+    )
 
 
 def read_json(task: RootTask, module: RootModule, last: Round, show: Callable[[], bytes]) -> bytes:
@@ -31,6 +34,11 @@ def read_json(task: RootTask, module: RootModule, last: Round, show: Callable[[]
     if _needs_schemas(task, module):
         return show()
     return read_plan_values(last.run.plan, last.plan) or show()
+
+
+def _looks_for_unbound(task: RootTask, module: RootModule) -> bool:
+    """Return whether updates of only `unbound_attributes` must be told from other changes."""
+    return task.options.verify and bool(module.settings.unbound_attributes)
 
 
 def _needs_schemas(task: RootTask, module: RootModule) -> bool:
@@ -71,6 +79,12 @@ def add_values(
             notices += values.notices
         if task.options.out and outcome.changes:
             notices += _bind(task, module, outcome, last, values)
+
+    if _looks_for_unbound(task, module) and has_only_unbound_updates(
+        module, last.plan, show, task.request.flags, previewed
+    ):
+        outcome.has_only_unbound_updates = True
+        outcome.detail += ", only in unbound_attributes"
 
     outcome.masked_addresses = mask_keys(addresses_in(outcome.changes), secrets)
     if outcome.masked_addresses and task.options.out:
