@@ -25,6 +25,16 @@ data "terraform_remote_state" "late" {
   depends_on = [T.first]
 }
 """
+LOGIN = """
+READ(net)
+provider "tls" {
+  proxy {
+    url      = "http://127.0.0.1:1"
+    username = O.net.berlin
+  }
+}
+resource "tls_private_key" "key" { algorithm = "ED25519" }
+"""
 
 
 def beside_unknown(expression):
@@ -101,6 +111,21 @@ def test_the_instances_of_a_resource_are_bound(repository, users, expression):
     detail = stop(repository)
     assert "these inputs differ from the reviewed ones: terraform_data.user" in detail
     assert ADVICE not in detail
+
+
+@pytest.mark.costly
+@pytest.mark.parametrize(("theirs", "result"), [("v2", "applied"), ("v3", "stopped")])
+def test_another_run_may_make_a_reviewed_change_only_with_its_value(repository, theirs, result):
+    repository.root("app", 'R "a" { input = file("size.txt") }')
+    repository.write("app/size.txt", "v1")
+    repository.apply()
+    repository.write("app/size.txt", "v2")
+    repository.write("app/mine.tf", beside_unknown("T.a.input"))
+    repository.plan(PLAN)
+
+    repository.write("app/size.txt", theirs)
+    apply_without_my_file(repository)
+    assert repository.kl(APPLY, int(result == "stopped")).results == {"app": result}
 
 
 @pytest.mark.costly
@@ -201,10 +226,12 @@ def test_a_free_input_needs_the_reviewed_commit(repository):
             'READ(net)\nR "mine" { input = O.net.berlin }',
             "-bind-secrets=false",
         ),
+        (OFFICES, LOGIN, ""),
     ],
-    ids=["read during the apply", "secret"],
+    ids=["read during the apply", "secret", "login"],
 )
 def test_a_free_input_needs_the_reviewed_upstream_roots(repository, net, app, flags):
+    install_providers(repository.terraform, "tls")
     repository.root("net", net)
     repository.apply()
     repository.root("app", app)
@@ -218,12 +245,12 @@ def test_a_free_input_needs_the_reviewed_upstream_roots(repository, net, app, fl
 
 
 @pytest.mark.costly
-def test_the_free_inputs_of_a_job_allow_another_commit(repository):
+def test_listed_inputs_allow_another_commit(repository):
     variables = 'variable "job" {}\nvariable "pin" { sensitive = true }\n'
     repository.root("app", variables + beside_unknown("[var.job, var.pin]"))
-    repository.write(".kl.toml", 'unbound_attributes = ["var.job"]')
+    repository.write(".kl.toml", 'unbound_attributes = ["var.job", "var.pin"]')
     commit(repository)
-    repository.plan(f"{PLAN} -bind-secrets=false", TF_VAR_job="1", TF_VAR_pin="placeholder")
+    repository.plan(PLAN, TF_VAR_job="1", TF_VAR_pin="placeholder")
     assert set(json.loads(review(repository))["roots"][0]["free_inputs"]) == {"var.job", "var.pin"}
 
     repository.write("README.md", "Another merge")

@@ -44,6 +44,7 @@ def test_only_other_changes_count(applied):
         ('"tiny"', 'sensitive("huge")'),
         (', size = "small"', ""),
         ("shop", "store"),
+        ("value = var.job", 'value = "${var.job} edited"'),
         ('output "name"', 'R "c" {}\noutput "name"'),
         ('output "job"', 'output "run"'),
     ],

@@ -10,7 +10,8 @@ These depend on their inputs:
 
 A data source is an input by its results. It stands for the inputs of its own arguments if the
 review has no results, if it returns another free secret or a provider's credentials, or if it only
-composes a document of a free input. An ephemeral resource always does.
+composes a document of a free input. An ephemeral resource always does. So does the argument of a
+resource whose reviewed change is made already, because another run may have stored another value.
 
 The plan records a digest of each input that may matter (`record`). The apply has the same files, so
 it can follow the references again (`compare`). free_inputs.py names what has no digest.
@@ -44,6 +45,7 @@ from pyengine.client.planning.reporting.change_records import ChangeRecord
 from pyengine.client.planning.values.diff import ChangeValues
 from pyengine.client.planning.values.masking import COMPOSING, PlanValues
 from pyengine.client.policies.plan_json import Json
+from pyengine.client.policies.plans import is_change
 from pyengine.client.roots.outcome import BoundInput
 from pyengine.client.roots.reviewing.digests import count_filled, keyed_hash
 from pyengine.client.roots.reviewing.hidden_arguments import Argument
@@ -112,6 +114,7 @@ class ReviewInputs:
         # The results of data sources with which providers log in.
         self.credentials: Reads = set()
         self._outputs: list[Node] = []
+        self._applied = _find_applied(changes, planned)
 
         if self._configuration.unreadable:  # any variable may reach any argument
             self._unknown = {Read(Node("", f"var.{name}")) for name in planned.plan_json.variables}
@@ -216,12 +219,14 @@ class ReviewInputs:
             read = todo.pop()
             recorded = differences.within(self.of_plan.name_of(read))
             source = read.node if isinstance(read, Read) and read.node.kind == "data" else None
-            behind = self._behind(read) if source or isinstance(read, Untraced) else set()
+            is_applied = isinstance(read, Read) and read.node in self._applied
+            has_arguments = source or is_applied or isinstance(read, Untraced)
+            behind = self._behind(read) if has_arguments else set()
             if source and source.type.endswith(COMPOSING) and self._is_freed(behind, differences):
                 recorded = set()
             yield read, recorded
             has_other_secret = not all(map(self.is_listed, recorded & differences.free))
-            if has_other_secret or not recorded:
+            if has_other_secret or is_applied or not recorded:
                 todo += behind - seen
                 seen |= behind
 
@@ -309,6 +314,13 @@ class ReviewInputs:
 def is_variable(name: str) -> bool:
     """Return whether an input is a root variable."""
     return name.startswith("var.")
+
+
+def _find_applied(reviewed: Sequence[ChangeRecord], planned: PlanValues) -> set[Node]:
+    """Return the resources with a reviewed change that the plan no longer has."""
+    pending = {each.address for each in planned.plan_json.resource_changes if is_change(each)}
+    addresses = {change.address for change in reviewed if change.kind == "resource"}
+    return set(map(node_of, addresses - pending))
 
 
 def _is_stored(read: AnyRead) -> bool:

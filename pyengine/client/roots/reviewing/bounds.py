@@ -13,9 +13,6 @@ or encrypt the state with another key, all under code that this review has not s
 """
 
 from functools import partial
-from typing import Final
-
-from msgspec import UNSET
 
 from pyengine.client.configuration.files.checkout import Checkout
 from pyengine.client.planning.preparing.root_module import RootModule
@@ -40,8 +37,6 @@ from pyengine.client.roots.root import DiscoveredRoot, name_roots
 from pyengine.client.roots.running.work import RootTask, RunOptions
 from pyengine.text.wording import listed
 
-_WAITING: Final = "it was waiting for an upstream root, and needs another review; review again"
-
 
 def is_read_only(task: RootTask, module: RootModule) -> bool:
     """Return whether an initialized root is idle, and not known to be the reviewed one."""
@@ -49,9 +44,9 @@ def is_read_only(task: RootTask, module: RootModule) -> bool:
     if review is None or not review.is_idle(task.root.name):
         return False
     reviewed = review.by_name.get(task.root.name)
-    # The review has the modules and providers only of the roots that it has planned.
-    is_unknown = reviewed is None or reviewed.providers is UNSET
-    return is_unknown or bool(_find_any_difference(task, module))
+    if reviewed is None or not reviewed.has_plan:  # its modules and providers are unknown
+        return True
+    return bool(_find_any_difference(task, module))
 
 
 def check_review(task: RootTask, module: RootModule, last: Round, notices: list[str]) -> str | None:
@@ -66,8 +61,6 @@ def check_review(task: RootTask, module: RootModule, last: Round, notices: list[
 
     reviewed = review.by_name[task.root.name]
     compare_values = partial(name_other_values, task, module, last, notices, reviewed)
-    if reviewed.waiting and last.needs_apply:
-        return _WAITING
     if not last.needs_apply:  # it may be empty because it lacks a reviewed value
         return _name_other_releases(task, module, reviewed) or compare_values()
     if difference := _find_any_difference(task, module):
@@ -120,7 +113,7 @@ def _check_empty(task: RootTask, module: RootModule, last: Round) -> str | None:
     assert task.options.review is not None
     reviewed = task.options.review.by_name.get(task.root.name)
     if reviewed and reviewed.waiting:
-        return _WAITING
+        return "it was waiting for an upstream root, and needs another review; review again"
     if difference := _find_any_difference(task, module):
         return f"its plan has changes ({describe(changes)}), and {difference}"
     assert reviewed is not None

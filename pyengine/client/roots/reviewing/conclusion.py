@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pyengine.client.notices import as_warning, is_warning
+from pyengine.client.planning.reporting.change_records import has_effects
 from pyengine.client.planning.request import NOT_REFRESHED, Request
 from pyengine.client.policies.report import Report
 from pyengine.client.roots.discovering.order import Order
@@ -97,7 +98,7 @@ class Conclusion:
         by_reason = defaultdict(list)
         for root, outcome in outcomes.items():
             reviewed = review.by_name.get(root.name)
-            if reviewed and reviewed.changes and outcome.status is Status.UNCHANGED:
+            if reviewed and has_effects(reviewed.changes) and outcome.status is Status.UNCHANGED:
                 state = self.repository.servers.state_of(root)
                 reason = "already applied" if was_applied(state, reviewed) else "not needed"
                 by_reason[reason].append(root.name)

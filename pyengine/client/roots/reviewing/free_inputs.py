@@ -4,9 +4,8 @@ Whatever reaches an apply is bound, or the summary names it. bound_inputs.py bin
 have a value in the plan. This file takes the same reads, and names each that has got no digest or
 may differ from it.
 
-Some free inputs belong to the job, or only sign in. All others are *shared*: another merge can
-change them, through a file or an upstream root. So bounds.py applies a root with a shared input
-only if no merge has come between.
+Another merge can change most of them, through a file or an upstream root. Such an input is
+*shared*, and bounds.py applies its root only if no merge has come between.
 """
 
 from collections.abc import Iterator, Mapping
@@ -24,7 +23,7 @@ from pyengine.client.notices import FREE_INPUTS
 from pyengine.client.planning.preparing.root_module import RootModule
 from pyengine.client.planning.values.masking import COMPOSING, PlanValues
 from pyengine.client.roots.outcome import BoundInput, RootOutcome
-from pyengine.client.roots.reviewing.bound_inputs import ReviewInputs, is_variable
+from pyengine.client.roots.reviewing.bound_inputs import ReviewInputs
 from pyengine.client.roots.running.work import RootTask
 
 
@@ -41,7 +40,7 @@ class Reason(StrEnum):
 
 
 _Free = tuple[str, Reason]
-# The user has declared these free, or no plan ever has their values.
+# The user has listed these, or they are issued anew for each job.
 _UNSHARED: Final = (Reason.LISTED, Reason.EPHEMERAL, Reason.CREDENTIALS)
 
 
@@ -76,11 +75,13 @@ def bind_inputs(
 
 def find_shared(free_inputs: Mapping[str, str]) -> list[str]:
     """Return the names of the free inputs that another merge can change."""
-    return [
-        name
-        for name, reason in free_inputs.items()
-        if reason not in _UNSHARED and not is_variable(name)
-    ]
+    shared = []
+    for name, reason in free_inputs.items():
+        # A login in an upstream output is stored, and may be that of another account.
+        is_stored_login = reason == Reason.CREDENTIALS and "data.terraform_remote_state." in name
+        if is_stored_login or reason not in _UNSHARED:
+            shared.append(name)
+    return shared
 
 
 class _FreeInputs:

@@ -92,6 +92,11 @@ class ReviewedRoot(Struct, frozen=True):
     # True if its apply must store a setting such as `create_before_destroy`, even without changes.
     outdated_settings: bool | UnsetType = UNSET
 
+    @property
+    def has_plan(self) -> bool:
+        """Return whether the review has planned the root, and neither skipped it nor failed."""
+        return self.providers is not UNSET
+
     def advise_freeing(self, entries: Iterable[str]) -> str:
         """Return the line of .kl.toml that also frees these attributes or inputs, as advice."""
         listed_entries = [*(self.unbound_attributes or ()), *sorted(entries)[:_MOST_ENTRIES]]
@@ -243,9 +248,9 @@ def find_missing(review: Review, repository: Repository) -> list[str]:
         )
 
     gone = [
-        reviewed.name
-        for reviewed in review.roots
-        if reviewed.changes and reviewed.name not in present and repository.selects(reviewed.name)
+        name
+        for name in review.by_name
+        if name not in present and not review.is_idle(name) and repository.selects(name)
     ]
     if not gone:
         return []

@@ -6,15 +6,17 @@ default branch is applied, -verify with -detailed-exitcode, must not fail for it
 The server has the rule for what an entry covers (sql/functions/reviews/unreviewed_values.sql). So
 each update is compared there with a review that would keep its old values.
 
-An output has no attributes to list. Its update counts as unbound if it reads a listed input, or an
-attribute that an unbound update changes.
+An output has no attributes to list. Its update counts as unbound if it is a mere reference to a
+listed input, or to an attribute that an unbound update changes. Any other expression may be edited.
 """
 
 import re
 from collections.abc import Callable, Sequence
 
+from pyengine.client.configuration.graph.bodies import read_body
 from pyengine.client.configuration.graph.demands import Part
 from pyengine.client.configuration.graph.value_flow import Read, ValueFlow
+from pyengine.client.configuration.syntax import terms
 from pyengine.client.configuration.syntax.addresses import is_root_output
 from pyengine.client.planning.concurrency.retags import is_unbound_retag
 from pyengine.client.planning.concurrency.unknown_arguments import find_unknown_arguments
@@ -96,7 +98,13 @@ def _computed_paths(module: RootModule, update: PlannedChange) -> set[str]:
 
 
 def _follows_unbound(module: RootModule, plan: Plan, output: PlannedChange) -> bool:
-    """Return whether an output reads a listed input, or an attribute that the plan updates."""
+    """Return whether an output only refers to a listed input, or to an updated attribute."""
+    value = read_body(module.configuration, output.node)["value"]
+    while isinstance(value, terms.Step):
+        value = value.base
+    if not isinstance(value, terms.Name):
+        return False
+
     for read in ValueFlow(module.configuration).reads(output.node, Part(("value",))):
         if is_listed(name_input(module.configuration, read), module.settings.unbound_attributes):
             return True
