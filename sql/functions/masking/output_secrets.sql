@@ -345,6 +345,7 @@ returns void
 language sql volatile
 set search_path = pg_catalog, pg_temp
 as $$
+    select kl_internal.lock_upstreams(p_state_id);
     delete from kl_internal.output_secrets as stored
     where stored.state_id = p_state_id and kl_internal.text_digest(stored.value) not in (
         select kl_internal.text_digest(string.value)

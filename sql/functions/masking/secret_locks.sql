@@ -7,6 +7,12 @@
 -- writes wait: lock_upstreams runs before a reader is searched, and lock_readers after an upstream
 -- has stored new sensitive strings.
 --
+-- The upstream's write changes its readers without their row locks. So lock_upstreams also runs:
+-- - Before every write, even one that only removes objects. The upstream's write invalidates only
+--   the versions that it sees, so one that removes a marked object could be cached unmasked.
+-- - Before a scrub or a prune deletes the reader's own secrets. The upstream's write could
+--   otherwise store a string of an output that has just been erased.
+--
 -- A reader knows its upstream in one of two ways, and each has its own lock:
 -- - By name. upstreams.place is then 'WORKSPACE/ENVIRONMENT/', or '' for the default environment.
 -- - By a location in the backend from which the upstream was imported (state_locations), such as
