@@ -53,6 +53,25 @@ def test_two_files_with_the_same_object_are_refused() -> None:
     assert "functions/0.sql:1), kl.a (functions/1.sql:1)" in _refusal(view, view)
 
 
+def test_a_statement_keeps_its_text_after_other_than_ascii():
+    texts = [f"create or replace view kl.{name} as select '日本 😀' as é" for name in "ab"]
+    statements = tree.order({"functions/0.sql": f"-- é\n{texts[0]};\n\n{texts[1]}"})
+    assert [(each.text, each.line) for each in statements] == [(texts[0], 2), (texts[1], 4)]
+
+
+def test_postgresql_finds_each_function_by_its_signature(owner_conn):
+    """An upgrade would otherwise take a current overload for an old one, and drop it."""
+    overloads = "".join(
+        f"create or replace function kl.f({parameters}) returns integer return 1;"
+        for parameters in ('"char"', "char(3)", "double precision, out int", "variadic bool[]")
+    )
+    owner_conn.execute(overloads)
+    statements = tree.order(tree.load().functions | {"functions/0.sql": overloads})
+    signatures = [each.signature for each in statements if each.signature]
+    query = "select count(distinct to_regprocedure(signature)) from unnest(%s::text[]) as signature"
+    assert owner_conn.execute(query, [signatures]).fetchone() == (len(signatures),)
+
+
 def test_a_syntax_error_names_file_and_line() -> None:
     assert _refusal("select 1;\n-- é\nselect from from;").startswith("functions/0.sql:3: ")
 
