@@ -4,6 +4,8 @@ import gc
 import os
 import re
 from collections.abc import Iterator
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -12,10 +14,11 @@ from hypothesis import HealthCheck, settings
 import tests.support.processes.isolation  # noqa: F401 - it must run before the other helpers
 from cli.terminal import Terminal
 from pyengine.client.invocation import Invocation
-from tests.support.processes import forking
+from tests.support.processes import forking, rotation, shortcuts
 from tests.support.processes.prerequisites import TERRAFORM
 from tests.support.processes.skips import is_allowed, summary
 from tests.support.project.releases import FULLY_TESTED
+from tests.support.servers import catalogs
 from tests.support.servers.clusters import (
     NEWEST,
     VERSIONS,
@@ -61,23 +64,35 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start with the longest files, and keep repeats out of `make test`.
-
-    The repeat of a slow test is also costly, unless that test is marked `quick`.
-    """
+    """Start with the longest files, and add the markers that follow from others."""
     items.sort(key=lambda item: item.path.name not in _FIRST)
+    turn = rotation.current_turn()
     for item in items:
-        markers = {marker.name for marker in item.iter_markers()}
-        is_on_older_postgresql = _uses_older_postgresql(item)
-        is_repeat = "repeat" in markers or is_on_older_postgresql
-        is_long = "slow" in markers and "quick" not in markers
-        if is_repeat and is_long and not _is_always_repeated(item):
-            item.add_marker("costly")
-        if is_repeat or "costly" in markers:
-            item.add_marker("slow")
-        # Otherwise `make test` would run this repeat, and each worker would start a second cluster.
-        if is_on_older_postgresql and "quick" in markers:
-            item.add_marker("variant")
+        _add_implied_markers(item)
+        if item.get_closest_marker("costly") and rotation.turn_of(item, _release_of(item)) == turn:
+            item.add_marker("turn")
+
+
+def _add_implied_markers(item: pytest.Item) -> None:
+    """Keep costly tests and repeats out of `make test`. The repeat of a long test is costly."""
+    markers = {marker.name for marker in item.iter_markers()}
+    is_on_older_postgresql = _uses_older_postgresql(item)
+    is_repeat = "repeat" in markers or is_on_older_postgresql
+    # Every CI run upgrades the first and the latest release on each PostgreSQL.
+    if is_repeat and _is_long(item) and _release_of(item) not in FULLY_TESTED:
+        item.add_marker("costly")
+    if is_repeat or "costly" in markers:
+        item.add_marker("slow")
+    # Otherwise `make test` would run this repeat, and each worker would start a second cluster.
+    if is_on_older_postgresql and "quick" in markers:
+        item.add_marker("variant")
+
+
+def _is_long(item: pytest.Item) -> bool:
+    """Return whether a test is slow. Its own `quick` or `variant` overrides a slow file."""
+    own = {marker.name for marker in item.own_markers} & {"quick", "variant", "slow"}
+    markers = own or {marker.name for marker in item.iter_markers()}
+    return "slow" in markers and "quick" not in markers
 
 
 def _uses_older_postgresql(item: pytest.Item) -> bool:
@@ -85,9 +100,9 @@ def _uses_older_postgresql(item: pytest.Item) -> bool:
     return any(_params_of(item).get(name) in _OLDER_VERSIONS for name in _VERSION_PARAMS)
 
 
-def _is_always_repeated(item: pytest.Item) -> bool:
-    """Every CI run upgrades the first and the latest release on each PostgreSQL."""
-    return _params_of(item).get("commit") in FULLY_TESTED
+def _release_of(item: pytest.Item) -> object:
+    """Return the commit of the recorded release that a test has as its parameter, or None."""
+    return _params_of(item).get("commit")
 
 
 def _params_of(item: pytest.Item) -> dict[str, object]:
@@ -97,9 +112,11 @@ def _params_of(item: pytest.Item) -> dict[str, object]:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
-    """Choose how kl and kld start, before any fixture does that. Measurements count the start."""
+    """Choose a test's shortcuts, before any fixture takes one. Measurements take none."""
     markers = ("real_executables", "bench", "chaos")
-    forking.is_enabled = not any(item.get_closest_marker(name) for name in markers)
+    is_as_for_users = any(item.get_closest_marker(name) for name in markers)
+    forking.is_enabled = shortcuts.are_allowed = not is_as_for_users
+    catalogs.select(is_whole=is_as_for_users or _release_of(item) in FULLY_TESTED)
 
 
 def pytest_configure():
@@ -192,19 +209,42 @@ def shared_service(newest_cluster: Cluster) -> Iterator[Server]:
 def service(shared_service: Server) -> Iterator[Server]:
     """A real server on a migrated database; each test has state names of its own."""
     yield shared_service
-    # Plans search all states, and chance decides which files a process runs next.
-    # A state that is only deleted would stay in the history views.
-    shared_service.superuser.execute(
+    _remove_states(shared_service)
+
+
+@pytest.fixture(scope="module")
+def each_service(cluster: Cluster, lasting_server) -> Iterator[Server]:
+    """A real server per PostgreSQL version; whatever uses it runs once on each."""
+    server = lasting_server(cluster)
+    yield server
+    _remove_states(server)
+
+
+def _remove_states(server: Server) -> None:
+    """Plans search all states, and chance decides which files a process runs next.
+
+    A state that is only deleted would stay in the history views.
+    """
+    server.superuser.execute(
         "select pg_advisory_xact_lock(kl_internal.filler_key(id)) from kl_internal.states;"
         " select kl_internal.delete_states(id) from kl_internal.environments"
     )
 
 
 @pytest.fixture(scope="session")
-def each_service(cluster: Cluster) -> Iterator[Server]:
-    """A real server per PostgreSQL version; whatever uses it runs once on each."""
-    with cluster.clone() as database, running_server(database) as server:
-        yield server
+def lasting_server():
+    """Return the one server of this process for a cluster and some settings.
+
+    pytest ends a fixture that uses `cluster` whenever the version changes, as it does in each file.
+    """
+    with ExitStack() as stack:
+
+        @cache
+        def started(cluster, **variables):
+            database = stack.enter_context(cluster.clone())
+            return stack.enter_context(running_server(database, **variables))
+
+        yield started
 
 
 @pytest.fixture

@@ -63,6 +63,7 @@ def _lines(output):
     return sorted(re.sub(r"\w+\.plan", "", without_times(output)).splitlines())
 
 
+@pytest.mark.real_executables
 @pytest.mark.parametrize(
     "binary",
     [

@@ -113,6 +113,7 @@ def test_a_new_database(newest_cluster, documents):
         assert_only_secrets_are_hidden(server)
 
 
+@pytest.mark.real_executables  # for the whole catalog
 def test_an_upgraded_database(newest_cluster, old_database, documents, tmp_path):
     with newest_cluster.clone(old_database(newest_cluster, BEFORE_THE_CATALOG)) as database:
         with Checkout(BEFORE_THE_CATALOG, tmp_path).serving(database) as url:

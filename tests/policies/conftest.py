@@ -9,14 +9,13 @@ from click.testing import CliRunner
 from server import commands
 from tests.support.processes.client import Kl
 from tests.support.servers.guarded import Guarded
-from tests.support.servers.service import running_server
 
 
 @pytest.fixture(scope="session")
-def policy_server(cluster):
-    with cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
-        server.client.headers["Authorization"] = f"Bearer {Guarded(server).token('admin')}"
-        yield server
+def policy_server(cluster, lasting_server):
+    server = lasting_server(cluster, KL_AUTH="database")
+    server.client.headers["Authorization"] = f"Bearer {Guarded(server).token('admin')}"
+    return server
 
 
 @pytest.fixture

@@ -1,12 +1,14 @@
 """Install provider programs where discovery and terraform find them."""
 
 import json
+import shlex
 import sys
 from pathlib import Path
 from typing import Any
 
 from pyengine.provider.address import parse_source
 from pyengine.provider.discovery import os_arch
+from tests.support.processes.forking import forked_provider
 
 ROOT = Path(__file__).parents[2]
 
@@ -32,7 +34,7 @@ def install_program(
     address = parse_source(source)
     folder = mirror / str(address) / version / os_arch()
     folder.mkdir(parents=True, exist_ok=True)
-    words = " ".join(f"'{word.replace('{folder}', str(folder))}'" for word in command)
+    words = shlex.join(word.replace("{folder}", str(folder)) for word in forked_provider(command))
     program = folder / f"terraform-provider-{address.type}_v{version}"
     program.write_text(f"#!/bin/sh\nexport PYTHONPATH='{ROOT}'\nexec {words}\n", encoding="utf-8")
     program.chmod(0o755)

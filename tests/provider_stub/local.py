@@ -5,15 +5,21 @@ For the tutorial, where the real provider cannot be downloaded. Run with
 """
 
 import hashlib
+import os
 from pathlib import Path
 from typing import Any
 
+import grpc
 import msgspec
 from tf import runner
 from tf.iface import Provider, Resource
 from tf.provider import ProviderServicer
 from tf.schema import Attribute, Schema
 from tf.types import String
+
+# The framework does not know this variable. The providers that build on this one need it too.
+if os.environ.get("TF_DISABLE_PLUGIN_TLS"):
+    runner._self_signed_cert = lambda: (b"", grpc.insecure_server_credentials())
 
 
 class LocalFile(Resource):

@@ -125,6 +125,7 @@ def _check_one_download(repository):
 
 @pytest.mark.quick
 @pytest.mark.opentofu
+@pytest.mark.real_executables
 def test_roots_wait_for_one_installation_and_get_a_link(repository):
     _check_one_download(repository)
 

@@ -19,6 +19,7 @@ def two_files(directory, name):
 
 
 @pytest.mark.slow
+@pytest.mark.real_executables
 def test_each_root_is_refreshed_in_its_own_directory(repository):
     install_providers(repository.terraform, "local")
     for name in "ab":

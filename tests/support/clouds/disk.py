@@ -8,6 +8,7 @@ from tests.provider_stub.disk import SOURCE
 from tests.provider_stub.install import install_program
 from tests.support.modules.scoped_plans import mirror_of
 from tests.support.modules.terraform import Terraform
+from tests.support.processes.shortcuts import skip_provider_tls
 
 REQUIRED = f'terraform {{\nrequired_providers {{\ndisk = {{ source = "{SOURCE}" }}\n}}\n}}\n'
 
@@ -17,6 +18,7 @@ def install_disk(terraform: Terraform, *, assumes_unchanged: bool = True) -> Pat
     mirror = mirror_of(terraform)
     install_program(mirror, [sys.executable, "-m", "tests.provider_stub.disk"], source=SOURCE)
     terraform.find_providers_in(mirror)
+    skip_provider_tls(terraform.variables)
     # The provider is not examined, so -changed would otherwise skip none of its blocks.
     project_file = terraform.folder / ".kl.toml"
     if assumes_unchanged and not project_file.exists():

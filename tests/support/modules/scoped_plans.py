@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.clouds.cloud import find_mirror
 from tests.support.modules.terraform import Done, Terraform
+from tests.support.processes import shortcuts
 from tests.support.processes.forking import KL
 from tests.support.servers.service import Backend
 from tests.support.states.documents import Json
@@ -104,11 +105,20 @@ def install_providers(terraform, *names):
     for host, address in product(("registry.terraform.io", "registry.opentofu.org"), addresses):
         source = mirror / "registry.terraform.io"
         for binary in (source / address).glob("*/*/terraform-provider-*"):
-            link = both / host / binary.relative_to(source)
-            link.parent.mkdir(parents=True, exist_ok=True)
-            link.unlink(missing_ok=True)
-            link.symlink_to(binary)
+            _add_to_mirror(binary, both / host / binary.relative_to(source))
     terraform.find_providers_in(both)
+    shortcuts.skip_provider_tls(terraform.variables)
+
+
+def _add_to_mirror(binary, path):
+    """Terraform hashes a provider's package in each command, so prefer a script to the binary."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)  # or the script would be written through a link
+    if shortcuts.are_allowed:
+        path.write_text(f'#!/bin/sh\nexec {shlex.quote(str(binary))} "$@"\n')
+        path.chmod(0o755)
+    else:
+        path.symlink_to(binary)
 
 
 def skip_checksums(terraform):

@@ -18,6 +18,8 @@ from pathlib import Path
 
 import pytest
 
+from pyengine.provider.go_programs import with_defaults
+from tests.support.processes import shortcuts
 from tests.support.processes.forking import forked
 from tests.support.servers.service import Backend
 
@@ -125,6 +127,10 @@ class Terraform:
     def attempt(self, *words: str) -> Done:
         """Run a command whatever comes of it."""
         env = self.environment()
+        if shortcuts.are_allowed and self.program in programs().values():
+            # Turn off the providers' unread logs, as kl does for the Terraform that it starts.
+            installed = self.folder.glob(".terraform/providers/*/*/*")
+            env = with_defaults(env, [provider.name for provider in installed])
         done = subprocess.run(
             forked([*self.program, *words], env),
             check=False,

@@ -1,5 +1,8 @@
 """A program that imports kl and kld once, and forks a process for each run of them.
 
+A second instance does the same for the providers that are written in Python. Their framework's
+protobuf messages have the same names as Kilolock's, so one process cannot import both.
+
 fork_client.py sends each request: a command line, with the environment, directory and standard
 streams for it. The client then sends the signals that it gets, and receives the exit status. This
 program ends with its standard input, which the test process holds open.
@@ -31,11 +34,14 @@ _RARELY_USED = (
     "pyengine.client.migration.sources.azure_container",
     "pyengine.client.migration.sources.gcs",
 )
+# Not the providers themselves, because they read their environment when they are imported.
+_PROVIDER_LIBRARIES = ("msgspec", "runpy", "tf.runner", "tf.schema", "tf.types")
 
 
 def main():
-    listener = socket.socket(fileno=int(sys.argv[1]))
-    _preload()
+    programs, descriptor = sys.argv[1:]
+    listener = socket.socket(fileno=int(descriptor))
+    _preload(programs)
     ended, notifier = socket.socketpair()
     notifier.setblocking(False)
     signal.set_wakeup_fd(notifier.fileno())
@@ -62,10 +68,19 @@ def main():
             _pass_on_signal(key, selector)
 
 
-def _preload():
-    # As in cli.main.main, where these come before the imports.
-    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-    sys.modules["httpx._main"] = None
+def _preload(programs):
+    os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # as in cli.main.main
+    if programs == "providers":
+        for name in _PROVIDER_LIBRARIES:
+            import_module(name)
+    else:
+        _preload_kilolock()
+    assert threading.active_count() == 1, "a child would not have the other threads"
+    gc.freeze()  # a collection in a child would copy every page
+
+
+def _preload_kilolock():
+    sys.modules["httpx._main"] = None  # as in cli.main.main
     for package in map(import_module, ("cli", "server", "pyengine")):
         for module in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
             if module.name not in _RARELY_USED:
@@ -74,8 +89,6 @@ def _preload():
         with suppress(ImportError):
             import_module(name)
     import_module("pyengine.install.tree").load()
-    assert threading.active_count() == 1, "a child would not have the other threads"
-    gc.freeze()  # a collection in a child would copy every page
 
 
 def _start(client, sockets):

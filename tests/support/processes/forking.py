@@ -16,6 +16,8 @@ import threading
 from functools import cache
 from pathlib import Path
 
+from tests.support.processes import shortcuts
+
 KL = str(Path(sys.executable).with_name("kl"))
 KLD = str(Path(sys.executable).with_name("kld"))
 
@@ -26,6 +28,8 @@ _MAIN = {
     KL: "from cli.main import main; main()",
     KLD: "from server.commands import main; main()",
 }
+# Tests of how kl starts and ends a plugin use the other providers, which stay real processes.
+_PROVIDERS = [f"tests.provider_stub.{name}" for name in ("disk", "google", "local", "okta", "safe")]
 _ENVIRONMENT = dict(os.environ)  # before any test has changed it
 _STARTING = threading.Lock()
 
@@ -50,8 +54,21 @@ def forked(command, environment):
             pass
         case _:
             return list(command)
+    return _client_command("kilolock", code, *arguments)
+
+
+def forked_provider(command):
+    """Like `forked`, for a provider that is written in Python. One plan starts it several times."""
+    match command:
+        case [sys.executable, "-m", module] if shortcuts.are_allowed and module in _PROVIDERS:
+            code = f"import runpy; runpy.run_module({module!r}, run_name='__main__')"
+            return _client_command("providers", code)
+    return list(command)
+
+
+def _client_command(programs, code, *arguments):
     with _STARTING:
-        path = _start_server()
+        path = _start_server(programs)
     return [sys.executable, "-I", "-S", str(_HERE / "fork_client.py"), path, code, *arguments]
 
 
@@ -62,14 +79,14 @@ def _read_at_start(environment):
 
 
 @cache
-def _start_server():
+def _start_server(programs):
     """Return the path of its socket. Clients can connect at once, and wait for the imports."""
     directory = tempfile.mkdtemp(prefix="kl-", dir="/tmp")
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     path = f"{directory}/socket"
     with socket.create_server(path, family=socket.AF_UNIX) as listener:
         server = subprocess.Popen(
-            [sys.executable, "-P", _HERE / "fork_server.py", str(listener.fileno())],
+            [sys.executable, "-P", _HERE / "fork_server.py", programs, str(listener.fileno())],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             env=_ENVIRONMENT,

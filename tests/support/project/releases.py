@@ -15,6 +15,8 @@ import pytest
 from pyengine.embedded import programs
 from tests.provider_stub.install import install_stub
 from tests.support.modules.terraform import environment
+from tests.support.processes import shortcuts
+from tests.support.servers.catalogs import with_small_catalog
 from tests.support.servers.engine import PREFIX, ask, delta
 from tests.support.states.documents import encoded, resource, state
 
@@ -23,7 +25,8 @@ RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
 LATEST = "80e4670"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
-# Every CI run tests these on each PostgreSQL, with users' views, and from a backup.
+# Every CI run tests these on each PostgreSQL, with users' views, from a backup, and with the
+# whole catalog.
 FULLY_TESTED = (FORMAT_1, LATEST)
 # It upgrades these once. Each is the last release with its format of stored data.
 FORMATS = (
@@ -74,6 +77,8 @@ def record(commit):
 def load(commit, conninfo):
     """Load the dump of a release into an empty database. The roles must exist."""
     script = lzma.decompress((RECORDS / f"{commit}.sql.xz").read_bytes())
+    if shortcuts.are_allowed and commit not in FULLY_TESTED:
+        script = with_small_catalog(script)
     psql = programs.client("psql", conninfo, "-Xq1", "-v", "ON_ERROR_STOP=1", "-f", "-")
     subprocess.run(**psql, input=script, check=True, stdout=subprocess.DEVNULL)
 

@@ -19,6 +19,7 @@ import psycopg
 
 from pyengine import db, install
 from pyengine.embedded import EmbeddedServer, programs
+from tests.support.servers.catalogs import whole_catalog
 
 Connection = psycopg.Connection[Any]
 
@@ -122,7 +123,8 @@ class Cluster:
         # Most databases have the collation of a language. It ignores the separators in our paths.
         locale = "locale_provider icu icu_locale 'en-US'" if self.version == 15 else ""
         self.execute(f"create database migrated template template0 {locale}")
-        asyncio.run(install.migrate(self.conninfo("postgres", "migrated")))
+        with whole_catalog():
+            asyncio.run(install.migrate(self.conninfo("postgres", "migrated")))
         return "migrated"
 
 
