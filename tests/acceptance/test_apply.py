@@ -172,6 +172,7 @@ def test_recover_frees_the_lock_if_both_were_killed(kl: Terraform, backend: Back
     assert "2 added" in kl("apply", "-f", "slow.tf", "-auto-approve")
 
 
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_what_could_not_be_saved_is_recovered(kl: Terraform, backend: Backend) -> None:
     with working(kl) as run:

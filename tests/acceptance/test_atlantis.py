@@ -28,7 +28,7 @@ def team(folder, backend):
     return Team(folder, backend, MONOLITH)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_two_pull_requests_are_planned_and_then_applied(team):
     pulls = Pull(team, 1, *FIRST_KEY), Pull(team, 2, *LAST_KEY)
     for pull in pulls:

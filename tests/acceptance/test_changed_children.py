@@ -29,7 +29,7 @@ def roles(folder, backend, postgresql):
     return Company(folder, backend, postgresql=postgresql)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_saved_plan_does_not_restore_revoked_access(roles):
     ann = roles.engineer("ann", "roles", "shop", 20)
     ann.kl(SAVE)

@@ -12,6 +12,8 @@ from tests.support.servers.guarded import Guarded
 from tests.support.servers.service import running_server
 from tests.support.teams.branches import PAUSE, Team
 
+pytestmark = pytest.mark.variant
+
 APPLY = "apply -changed -auto-approve"
 PRINT_CALLS = """
 import sys
@@ -77,7 +79,7 @@ def test_a_parent_that_a_target_restores_ends_the_proof_of_its_dependents(terraf
 
 
 @pytest.mark.opentofu
-@pytest.mark.parametrize("flag", ["", pytest.param("-refresh=false", marks=pytest.mark.variant)])
+@pytest.mark.parametrize("flag", ["", "-refresh=false"])
 def test_a_new_dependency_is_stored(terraform, backend, flag):
     with_receipts(terraform, 'R "network" {}\nR "server" {\n{{=>depends_on = [T.network]}}\n}')
     assert "other dependencies" in run(terraform, "plan -changed").err

@@ -14,6 +14,8 @@ from tests.support.modules.scoped_plans import install_providers, is_native, kl,
 from tests.support.network.proxy import losing_answers
 from tests.support.processes.waiting import wait_for
 
+pytestmark = pytest.mark.variant
+
 IGNORES_VALUE = "lifecycle { ignore_changes = [value] }"
 APPLY = "apply -changed -auto-approve"
 

@@ -20,7 +20,7 @@ def team(folder, backend):
     return Team(folder, backend, MODULE)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_merged_block_is_deleted_and_an_open_one_stays(team):
     ann, bob = team.clone("ann"), team.clone("bob")
     ann.edit("extra.tf", "", EXTRA)

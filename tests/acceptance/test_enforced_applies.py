@@ -68,7 +68,7 @@ def assert_clean(backend):
     assert backend.server.call("state_status", state=backend.name)["locks"] == []
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 @pytest.mark.usefixtures("enforced")
 def test_terraform_is_refused_before_it_changes_anything(backend, terraform):

@@ -59,7 +59,7 @@ def edit(terraform, more=""):
     write_version(terraform, USERS % more, 2)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_the_first_edit_skips_the_other_entries(terraform):
     edit(terraform, 'output "roles" { value = toset(values(local.users)) }' + HOMES + ROLE)
@@ -129,7 +129,7 @@ def probe_many_users(terraform, more):
     return {name: int(count) for name, count in found}, notices
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_block_with_many_planned_readers_is_probed_whole(terraform):
     """All grants are planned. So are the teams that they read, and the users that those read."""
     skipped, notices = probe_many_users(

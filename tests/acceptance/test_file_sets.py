@@ -32,7 +32,7 @@ R "user" {
 ENTRIES = "-- users/a --\nold-a\n-- users/b --\nold-b\n"
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_only_the_edited_entries_are_read(terraform):
     entries = "".join(f"-- users/u{number} --\nmember\n" for number in range(20))
     write_version(terraform, USERS + entries, 1)

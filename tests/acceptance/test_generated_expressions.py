@@ -26,6 +26,8 @@ from tests.support.modules.edited_data import (
 from tests.support.modules.expressions import Expressions
 from tests.support.states.shared_values import differences
 
+pytestmark = pytest.mark.variant
+
 FIRST_SEED = int(os.environ.get("KL_TEST_SEED", "1000"))
 SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("KL_TEST_EVALUATIONS", "1")))
 BLOCKS = 250

@@ -53,7 +53,7 @@ def written(backend):
 @pytest.mark.parametrize(
     ("text", "locked"),
     [
-        pytest.param(RECORDS, 'terraform_data.record["a"]', marks=pytest.mark.quick),
+        pytest.param(RECORDS, 'terraform_data.record["a"]', marks=pytest.mark.variant),
         (SERVICES, 'module.service["a"].terraform_data.record'),
     ],
     ids=["block", "module"],

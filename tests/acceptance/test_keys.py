@@ -58,7 +58,7 @@ def edit_one_grant(terraform, reference, fault=None):
     return set(refreshed), done.err
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_an_edit_refreshes_the_keys_that_it_reads_in_turn(terraform):
     refreshed, notices = edit_one_grant(terraform, BY_KEY)

@@ -64,7 +64,7 @@ def team(folder, backend):
     return Team(folder, backend, CONFIGURATION)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_unrelated_edit_applies_after_the_first_save(team):
     bob = team.clone("bob")
     bob.commit("main.tf", "old-web", "bob-web")

@@ -22,7 +22,7 @@ resource "terraform_data" "web" {
 @pytest.mark.parametrize(
     ("plan", "apply"),
     [
-        pytest.param("", "-changed -auto-approve", marks=pytest.mark.quick),
+        pytest.param("", "-changed -auto-approve", marks=pytest.mark.variant),
         ("", "-auto-approve"),
         ("", "-destroy -auto-approve"),
         ("-target terraform_data.web -out saved", "saved"),

@@ -45,7 +45,7 @@ def forget_init(terraform):
     shutil.rmtree(terraform.folder / ".terraform")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_first_command_initializes(checkout):
     assert RUNNING in run(checkout, "apply -changed -auto-approve").err
     assert RUNNING not in run(checkout, "plan -detailed-exitcode").err

@@ -49,7 +49,7 @@ def two_edits(team, first, second):
     return alice, bob
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_two_keys_apply_at_the_same_time(folder, backend):
     team = Team(folder, backend, SITES)
     alice, bob = two_edits(team, "releases/a", "releases/b")

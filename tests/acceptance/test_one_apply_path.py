@@ -210,7 +210,7 @@ def test_variables_come_from_standard_input_or_a_prompt(terraform):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "state", ["new", "stored", pytest.param("written since", marks=pytest.mark.quick)]
+    "state", ["new", "stored", pytest.param("written since", marks=pytest.mark.variant)]
 )
 def test_a_refused_save_is_recovered_after_its_lock_was_released(folder, backend, state):
     with losing_answers(backend.server.url) as proxy:

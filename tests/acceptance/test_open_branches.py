@@ -98,7 +98,7 @@ def wait_for_the_merge(team, first, second):
     team.assert_applied(second)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_a_new_plan_does_not_repeat_the_stale_one(folder, backend):
     team, ann, bob = open_both(folder, backend, NEW_BUCKET, PRIVATE)

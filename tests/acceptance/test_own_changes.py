@@ -43,7 +43,7 @@ def test_a_squash_beside_another_edit_needs_no_plan_of_the_base(folder, backend)
     assert not team.has("guest")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_a_removal_after_an_amended_merge_is_applied(folder, backend):
     team, alice = with_guest(folder, backend)

@@ -48,7 +48,7 @@ def locks(backend):
 
 
 @pytest.mark.parametrize(
-    "scope", [pytest.param("-f main.tf", marks=pytest.mark.quick), ""], ids=["native", "fallback"]
+    "scope", [pytest.param("-f main.tf", marks=pytest.mark.variant), ""], ids=["native", "fallback"]
 )
 def test_a_name_that_is_taken_during_the_wait_stops_the_apply(backend, terraform, name, scope):
     run(terraform, f"plan {scope} -out=saved")

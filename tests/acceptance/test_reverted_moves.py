@@ -30,7 +30,7 @@ def bob(team):
     return engineer
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_old_checkout_stops(team, bob):
     printed = bob.kl(APPLY, 1)
     assert f"moved {OLD} to {NEW}" in printed

@@ -45,7 +45,7 @@ def last_run(backend, columns):
     return backend.rows(query)[-1]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_an_outdated_checkout_stops_until_it_is_updated(team, alice, bob):
     alice.commit("repos.yml", "", "c: alice-repo")

@@ -43,7 +43,7 @@ def follow_advice(team, printed, *engineers):
     team.main.kl(f"{command} -auto-approve")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_two_applies_each_change_a_part_of_one_string(folder, backend):
     ann, bob = ann_and_bob(Team(folder, backend, SERVICE))
@@ -55,7 +55,7 @@ def test_two_applies_each_change_a_part_of_one_string(folder, backend):
     assert outputs(backend) == {"endpoint": "new-host:new-port"}
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_another_expression_fails_the_apply_and_the_printed_command_repairs_it(folder, backend):
     team = Team(folder, backend, SERVICE)
     ann, bob = ann_and_bob(team)

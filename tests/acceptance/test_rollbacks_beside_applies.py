@@ -25,7 +25,7 @@ BUILD = 'variable "build" { default = "1" }'
 LOCKED = "Error acquiring the state lock"
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_rollback_of_another_key_is_applied(folder, backend):
     team = Team(folder, backend, RELEASES)
     team.main.commit("releases.yml", "shop-1", "shop-2")

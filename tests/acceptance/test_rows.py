@@ -89,7 +89,7 @@ def loop(value, name="other"):
     return f'R "{name}" {{\n for_each = toset(keys(local.org.repos))\n input = {value}\n}}\n'
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_loops_over_a_block_skip_entries(terraform):
     create(terraform, LOOPS)

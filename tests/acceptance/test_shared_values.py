@@ -44,7 +44,7 @@ def saved(team, edit):
     return alice
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_new_key_does_not_miss_an_edit_of_a_default(team):
     alice = saved(team, NEW_BUCKET)
     team.main.commit(*PRIVATE)

@@ -70,7 +70,7 @@ WEB = ("main.tf", "old-web", "{who}-web")
 DB = ("main.tf", "old-db", "{who}-db")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_two_branches_each_add_an_entry(folder, backend):
     team, alice, bob = after_alice(folder, backend, NEW_KEY, LAST_KEY)

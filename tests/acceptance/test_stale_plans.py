@@ -36,7 +36,7 @@ def alice(team):
 @pytest.mark.parametrize(
     "flags",
     [
-        pytest.param("", marks=pytest.mark.quick),
+        pytest.param("", marks=pytest.mark.variant),
         pytest.param("-lock=false", marks=pytest.mark.costly),
     ],
 )

@@ -160,7 +160,7 @@ R "destroyed" {{
 """
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_provisioners_share_one_turn(folder, backend):
     team = Team(folder, backend, SCRIPTS)

@@ -56,7 +56,7 @@ def can_write(postgresql):
     return postgresql.api.execute(query).fetchone()[0]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_update_waits_for_a_child_without_a_reference_and_is_then_stale(roles, postgresql):
     ann = saved(roles, "ann", "main.tf", "shop = 10", "shop = 20")
     carol = saved(roles, "carol", "main.tf", "wiki = 30", "wiki = 40")

@@ -7,6 +7,8 @@ import pytest
 from tests.support.modules.scoped_plans import kl
 from tests.support.processes.waiting import wait_for
 
+pytestmark = pytest.mark.variant
+
 WORKING = """
 resource "terraform_data" "first" { triggers_replace = 1 }
 resource "terraform_data" "slow" {

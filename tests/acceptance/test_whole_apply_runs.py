@@ -1,6 +1,10 @@
 """A plain kl apply is a row of kl.apply_runs, too."""
 
+import pytest
+
 from tests.support.modules.scoped_plans import commit, run, write_version
+
+pytestmark = pytest.mark.variant
 
 FAILS_ONCE = 'R "a" {\nprovisioner "local-exec" { command = "exit {{3=>0}}" }\n}'
 

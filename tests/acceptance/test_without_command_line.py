@@ -10,6 +10,8 @@ import pytest
 from tests.support.modules.scoped_plans import kl
 from tests.support.states.policies import stored
 
+pytestmark = pytest.mark.variant
+
 HEADLESS = Path(__file__).parents[1] / "support/processes/headless.py"
 HEADLESS = f"""
 import os, runpy, sys

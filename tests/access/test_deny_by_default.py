@@ -13,6 +13,8 @@ from pyengine.errors import KilolockError
 from tests.support.servers.routes import routes
 from tests.support.states.documents import instance, lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 STATE, MINE, RUN = "walk/app", "terraform_data.mine", str(uuid.uuid4())
 SECRET, THEIRS = "planted-secret", "theirs"
 
@@ -173,7 +175,6 @@ def test_routes_with_state_view(guarded):
     assert showing(responses, SECRET) == []
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("backend")
 @pytest.mark.parametrize("limit", ["state_prefix", "environment"])
 def test_state_view_stays_within_its_limit(guarded, limit):
@@ -190,8 +191,8 @@ def test_state_view_stays_within_its_limit(guarded, limit):
     [
         "mine",
         "rest",
-        pytest.param("", marks=pytest.mark.variant),
-        pytest.param(None, marks=pytest.mark.variant),
+        "",
+        None,
     ],
 )
 def test_functions_with_a_slice_token(guarded, asked):
@@ -251,7 +252,6 @@ def test_grants_for_other_states_add_nothing(guarded, permissions, slice_name, h
     assert showing(others, SECRET, THEIRS) == []
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("backend")
 @pytest.mark.parametrize("more", [[], [{"permissions": ["outputs:read", "state:write"]}]])
 def test_views_have_no_rows_for_a_slice_token(guarded, more):

@@ -119,6 +119,7 @@ def test_gitlab_and_token_files(guarded, issuer, kl, monkeypatch, tmp_path, enco
     assert (identity["person"], identity["ci_run"]) == ("bob", "302")
 
 
+@pytest.mark.variant
 def test_invalid_identity_tokens(guarded, issuer):
     rule, url = create_rule(guarded, issuer), guarded.server.url
     claims, header = issuer.claims(url, **JOB), {"kid": issuer.key_id}

@@ -12,6 +12,8 @@ from tests.support.servers.service import running_server
 from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 from tests.support.teams.monorepo import Monorepo
 
+pytestmark = pytest.mark.variant
+
 JOBS = "terraform_data.jobs"
 needs_terraform = pytest.mark.skipif(
     "terraform" not in programs(), reason="terraform is not on PATH"
@@ -115,7 +117,6 @@ def test_a_state_that_was_written_after_it_left_is_in_use(teams):
     assert teams.found() == [(JOBS, "manages")]
 
 
-@pytest.mark.variant
 def test_a_slice_leaves_with_its_own_objects(teams):
     def add(backend, name):
         document = backend.get().json()
@@ -135,7 +136,6 @@ def test_a_slice_leaves_with_its_own_objects(teams):
     assert teams.found() == [(JOBS, "manages")]
 
 
-@pytest.mark.variant
 def test_only_hidden_states_count(teams):
     user = resource("worker", instance({"id": "worker", "queue": teams.id}))
     teams.hidden.post(state(2, user)).raise_for_status()
@@ -147,7 +147,6 @@ def test_only_hidden_states_count(teams):
     assert teams.call(state=teams.hidden.name).status_code == 403
 
 
-@pytest.mark.variant
 def test_a_slice_learns_nothing_of_other_slices(teams):
     teams.own.slice("other", "terraform_data.other")
     token = teams.guarded.token("state:read", slice="other")
@@ -156,7 +155,6 @@ def test_a_slice_learns_nothing_of_other_slices(teams):
     assert teams.call(token).status_code == 403
 
 
-@pytest.mark.variant
 def test_the_wider_grant_ends_with_the_call(teams):
     conn = teams.guarded.server.kl_server
     with conn.transaction():

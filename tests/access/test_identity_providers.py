@@ -63,6 +63,7 @@ def test_a_refusal_names_omitted_groups(guarded, issuer, name, given, is_named, 
     assert (TOO_MANY in response.json()["message"]) == is_named
 
 
+@pytest.mark.variant
 def test_the_signature_of_userinfo_is_verified(guarded):
     env = {"KL_AUTH": "database", "KL_PUBLIC_URL": guarded.server.url}
     with running_issuer() as issuer, running_server(guarded.server.database, **env) as server:

@@ -118,6 +118,7 @@ def test_a_failure_releases_only_the_new_locks(here, prod):
     assert sorted(locked) == sorted([(busy.name,), (frozen.name,)])
 
 
+@pytest.mark.variant
 def test_it_waits_for_a_run(here, prod):
     other = prod.server.backend()
     other.post(state(1)).raise_for_status()

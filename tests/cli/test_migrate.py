@@ -71,6 +71,7 @@ def test_a_tree_moves_in_and_out(migrate, service, name):
         assert new.stat().st_mode & 0o777 == 0o600
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("here")
 def test_bad_and_locked_sources_are_named_and_skipped(migrate):
     save("windows.tfstate", encoded(ONE).decode().replace("\n", "\r\n").encode("utf-16"))
@@ -87,6 +88,7 @@ def test_bad_and_locked_sources_are_named_and_skipped(migrate):
     assert migrate("from", "old", "-only=*/twice", "-exclude=twice.*")[0] == {"twice": "imported"}
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("here")
 def test_nothing_in_kilolock_is_overwritten(migrate, service, name):
     app = service.backend(f"{name}/app")

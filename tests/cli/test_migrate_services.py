@@ -54,7 +54,7 @@ def test_the_placeholder_of_a_pull_replaces_no_state(mirror, hcp):
     assert mirror.stored("app")[-1]["resources"] == []
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_loose_file_that_claims_marks_gets_a_warning(mirror):
     new = without_schema("a") | {"terraform_version": "1.15.5"}
     mirror.save("pulled.tfstate", new)

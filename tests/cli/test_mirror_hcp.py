@@ -51,7 +51,7 @@ def attributes(mirror, name):
     return json.dumps(mirror.backend(name).rows(query))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_what_terraform_wrote_is_mirrored_with_dates_and_masks(mirror, hcp):
     write({"net/main.tf": hcp.block('name = "net"') + NETWORK})
     write({"app/main.tf": hcp.block('name = "app"', "remote") + hcp.reader("net") + COPY})

@@ -69,7 +69,7 @@ def uncovered(report):
     return {line.rpartition("): ")[2]: line.rpartition("): ")[0] for line in lines if line}
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_refresh_finds_its_workspaces_and_creates_none(mirror, hcp, plugins):
     root("app", hcp.block('tags = ["app"]'))
     root("new", hcp.block('name = "new"'))

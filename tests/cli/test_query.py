@@ -61,6 +61,7 @@ def test_a_cut_table_is_a_failure(at: Kl) -> None:
     assert at("query", many, "-allow-incomplete").exit_code == 0
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("place", ["sql", "http"], indirect=True)  # neither is a variant
 def test_csv_and_json_are_complete(at: Kl) -> None:
     many = "select g, repeat('é', 1000) as text from generate_series(1, 10500) as g"  # 20 MiB

@@ -14,6 +14,8 @@ from tests.support.states.documents import ENCRYPTED, instance, state
 from tests.support.states.findings import Team
 from tests.support.states.mirroring import Mirror
 
+pytestmark = pytest.mark.variant
+
 OWN, OTHER = "111111111111", "222222222222"
 GONE = {"new_state_json": None}
 
@@ -95,20 +97,17 @@ def test_the_database_refuses_another_account_from_any_client(estate):
     assert estate.stored() == before
 
 
-@pytest.mark.variant
 def test_the_database_refuses_a_type_without_a_schema(estate):
     estate.prod.put(group("api", type="widget_other"), serial=9)
     assert estate.commit(group("api", OTHER, type="widget_other")).status_code == 400
 
 
-@pytest.mark.variant
 def test_an_arn_that_the_user_sets_can_drift_to_another_account(estate):
     estate.cloud(["required"], api=found("api", OTHER))
     assert estate.kl("refresh", "prod").exit_code == 0
     assert estate.prod.drift()["widget_thing.api"] == ["arn"]
 
 
-@pytest.mark.variant
 def test_an_optional_arn_that_is_computed_is_the_objects_own(estate):
     estate.cloud(["optional", "computed"], api=found("api", OTHER))
     assert [failure.code for failure in estate.prod.refresh().failures] == [
@@ -117,14 +116,12 @@ def test_an_optional_arn_that_is_computed_is_the_objects_own(estate):
     assert estate.commit(group("api", OTHER)).status_code == 400
 
 
-@pytest.mark.variant
 def test_an_arn_may_lose_and_gain_its_account(estate):
     for account in ("", OTHER):
         estate.cloud(api=found("api", account))
         assert estate.kl("refresh", "prod").exit_code == 0
 
 
-@pytest.mark.variant
 def test_each_alias_may_have_its_own_account(estate):
     alias = f"{PROVIDER}.other"
     estate.prod.put(group("api"), group("copy", OTHER, provider=alias), serial=9)
@@ -151,7 +148,6 @@ def refused_by_framework(account):
     return error("Unexpected Identity Change", detail=detail)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("refused", [refused_by_sdk, refused_by_framework])
 def test_a_provider_refuses_an_identity_of_another_account(estate, refused):
     before = estate.stored()
@@ -178,7 +174,6 @@ def test_the_webhook_hears_only_of_the_failure(estate, flags):
     assert "widget_thing" not in texts[-1]
 
 
-@pytest.mark.variant
 def test_a_namesake_does_not_restore_an_object_of_a_mirror(kl, service):
     mirror = Mirror(kl, service, uuid4().hex)
     mirror.save("app.tfstate", state(1, group("api"), group("billing")))
@@ -203,7 +198,6 @@ def test_only_selects_states(estate):
     assert "-only pro matches no state; the names are prod, dev" in typo.err
 
 
-@pytest.mark.variant
 def test_only_says_what_it_cannot_select(estate):
     put(estate.prod.database, "secret", ENCRYPTED)
     done = estate.kl("refresh", "-all", "-only", "secret")

@@ -10,6 +10,8 @@ from tests.support.network.chat import running_chat
 from tests.support.processes.client import Kl
 from tests.support.servers.service import Server, running_server
 
+pytestmark = pytest.mark.variant
+
 
 @dataclass
 class Estate:

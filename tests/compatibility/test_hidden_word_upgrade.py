@@ -3,12 +3,15 @@
 import asyncio
 
 import httpx
+import pytest
 
 from pyengine import install
 from tests.support.project.releases import Checkout
 from tests.support.states.documents import output, state
 from tests.support.states.old_states import block
 from tests.support.states.readers import query_results
+
+pytestmark = pytest.mark.variant
 
 RELEASE = "9cb378a"
 # A Route 53 zone has this form too, so the index of identifiers has both words.

@@ -3,12 +3,15 @@
 import asyncio
 
 import httpx
+import pytest
 
 from pyengine import install
 from tests.support.project.releases import Checkout
 from tests.support.states.documents import state
 from tests.support.states.old_states import block
 from tests.support.states.references import fill, rows
+
+pytestmark = pytest.mark.variant
 
 RELEASE = "9cb378a"
 DUPLICATES = "select state_name, identifier from kl.duplicate_resources order by 1"

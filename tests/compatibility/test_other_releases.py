@@ -50,7 +50,7 @@ def root(tmp_path_factory):
     return Folders(tmp_path_factory.mktemp("root"), next(iter(programs().values())))()
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_kl_refuses_an_earlier_server(earlier, earlier_database, root):
     with earlier.serving(earlier_database) as server:
         root.use(f"{server}/v1/states/app")

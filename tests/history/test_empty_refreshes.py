@@ -8,6 +8,8 @@ from tests.support.servers.service import running_server
 from tests.support.states.histories import queue
 from tests.support.states.refreshed_histories import RefreshedHistory, mirror_and_switch
 
+pytestmark = pytest.mark.variant
+
 _STATE_ID = "kl.state_id(%(name)s)"
 _VERSIONS = f"""
     select
@@ -110,7 +112,6 @@ def test_random_histories(server, seed):
             _check_readers(history)
 
 
-@pytest.mark.variant
 def test_the_first_refresh_after_a_switch_lists_the_drift_of_the_mirror(server):
     history = RefreshedHistory(server, "mirrored")
     mirror_and_switch(history)
@@ -120,7 +121,6 @@ def test_the_first_refresh_after_a_switch_lists_the_drift_of_the_mirror(server):
     _check_readers(history)
 
 
-@pytest.mark.variant
 def test_a_time_finds_its_version_after_the_clock_was_set_back(server):
     history = RefreshedHistory(server, "clock")
     history.apply([queue("a", "1")], [queue("b", "2")])

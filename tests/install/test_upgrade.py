@@ -13,6 +13,8 @@ from tests.support.servers.clusters import Cluster
 from tests.support.servers.service import running_server
 from tests.support.states.documents import lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 _MIGRATION = "alter table kl_internal.states add note text not null default '';"
 
 
@@ -57,7 +59,6 @@ def test_the_old_server_only_reads_after_an_upgrade(newest_cluster: Cluster) -> 
         assert backend.versions() == 1
 
 
-@pytest.mark.variant
 def test_an_older_release_does_not_bring_its_functions_back(newest_cluster: Cluster) -> None:
     ours = tree.load()
     with newest_cluster.clone() as database:

@@ -11,6 +11,8 @@ import pytest
 from tests.support.processes.client import start
 from tests.support.project.pages import ROOT
 
+pytestmark = pytest.mark.variant
+
 REPORT = """
 import json, os, sys
 os.geteuid = lambda: int(sys.argv[1])
@@ -27,7 +29,7 @@ OF_THE_USER = (
 )
 
 
-@pytest.mark.parametrize("user_id", [0, pytest.param(1000, marks=pytest.mark.variant)])
+@pytest.mark.parametrize("user_id", [0, 1000])
 def test_nothing_of_the_user_is_inherited(user_id):
     given = os.environ | dict.fromkeys(OF_THE_USER, "/of-the-user") | {"KL_TEST_SEED": "7"}
     del given["_KILOLOCK_SYSTEM_DATA"]

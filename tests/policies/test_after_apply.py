@@ -37,7 +37,7 @@ def apply(invocation, server, sign_in):
     return apply
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_only_the_violations_of_this_apply_are_named(server, apply):
     server.backend("app").post(queues(a="jobs", b="old", c="old"))
     applied = queues(2, a="jobs", b="old", c="old", new="jobs")

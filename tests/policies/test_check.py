@@ -100,7 +100,7 @@ def test_the_size_limit_is_named(check):
     assert "more than 64 MiB" in check({"app": huge}, policy=TAKEN).err
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_ignored_policy_is_listed_and_the_others_are_enforced(server, check):
     server.backend("shop").post(queues(a="jobs"))
     with stored(server, "names", TAKEN):

@@ -22,7 +22,7 @@ BAD = """
 ADD_JOBS = plan(change("queue.new", "create", None, "jobs"))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_plan_conflicts_with_another_state(server, kld, check):
     server.backend("shop").post(queues(a="jobs", b="old", c="old"))
     kld("policy", "add", "names", "-", sql=TAKEN)

@@ -26,7 +26,7 @@ def _unique(name, **more):
     return {"id": name, "uid": f"{name}-in-prod"} | more
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_empty_configuration_needs_evidence_of_the_place(at: Refreshing) -> None:
     changed = {"new_state_json": {"id": "a", "uid": "", "size": "2"}}
     at.provider(provider_schema=REGION, schema=_schema("uid", "size"), reads_by_id={"a": changed})

@@ -7,6 +7,8 @@ import pytest
 from tests.support.clouds.refreshing import PROVIDER, SCHEMA, SOURCE, changes, error, thing, widget
 from tests.support.states.documents import instance
 
+pytestmark = pytest.mark.variant
+
 GONE = {"new_state_json": None}
 
 
@@ -34,7 +36,6 @@ def test_a_removed_object_is_read_until_it_returns(at):
     assert at.instances().keys() == {"flaky", "witness"}
 
 
-@pytest.mark.variant
 def test_the_last_object_of_a_provider_returns(at):
     at.put(widget("only"))
     at.provider(reads=[GONE])
@@ -44,7 +45,6 @@ def test_the_last_object_of_a_provider_returns(at):
     assert changes(at.refresh()) == {"widget_thing.only": "settled"}
 
 
-@pytest.mark.variant
 def test_namesakes_fail_the_refresh_like_the_wrong_account(at):
     at.put(*(widget(name, instance({"id": name, "uid": f"{name}-in-prod"})) for name in "ab"))
     namesake = {"new_state_json": {"id": "a", "uid": "a-in-staging"}}
@@ -57,7 +57,6 @@ def test_namesakes_fail_the_refresh_like_the_wrong_account(at):
     assert at.refresh(accept_deletions=True).status == "succeeded"
 
 
-@pytest.mark.variant
 def test_another_region_is_named(at):
     def group(region):
         return {"id": "a", "arn": f"arn:aws:logs:{region}:111111111111:a"}
@@ -78,8 +77,8 @@ def record_version(at, version):
     ("known", "used"),
     [
         ("2.1.0", "2.1.0"),
-        pytest.param("2.0.0", "2.2.0", marks=pytest.mark.variant),
-        pytest.param("1.0.0", "3.0.0", marks=pytest.mark.variant),
+        ("2.0.0", "2.2.0"),
+        ("1.0.0", "3.0.0"),
     ],
 )
 def test_the_known_version_is_preferred(at, known, used):
@@ -90,7 +89,6 @@ def test_the_known_version_is_preferred(at, known, used):
     assert at.refresh().providers == {SOURCE: used}
 
 
-@pytest.mark.variant
 def test_the_newest_version_reads_a_state_that_has_outgrown_the_known_one(at):
     at.put(widget("a", instance(thing("a"), schema_version=2)))
     at.provider(version="2.0.0")
@@ -101,7 +99,6 @@ def test_the_newest_version_reads_a_state_that_has_outgrown_the_known_one(at):
     assert result.providers == {SOURCE: "3.0.0"}
 
 
-@pytest.mark.variant
 def test_a_refused_configuration_names_both_versions(at):
     at.put(widget("a"))
     at.provider(version="3.0.0")

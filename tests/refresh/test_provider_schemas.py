@@ -17,6 +17,8 @@ from tests.support.clouds.refreshing import (
 )
 from tests.support.states.documents import Json, instance
 
+pytestmark = pytest.mark.variant
+
 
 def test_schemas_are_cached(at: Refreshing) -> None:
     identity = {"version": 0, "attributes": [{"name": "arn", "type": "string"}]}
@@ -47,7 +49,6 @@ def test_a_provider_that_was_built_again(at: Refreshing) -> None:
         assert (at.refresh().status, at.instances()["a"]["attributes"][name]) == ("succeeded", "a")
 
 
-@pytest.mark.variant
 def test_schema_upgrades(at: Refreshing) -> None:
     at.provider(upgrades=[{"upgraded_state_json": thing("a", size=5)}])
     at.put(widget("a", instance({"id": "a", "length": 5}, sensitive_attributes=[SECRET_PATH])))

@@ -60,6 +60,7 @@ def test_changed_and_deleted_objects(at: Refreshing) -> None:
     assert at.refresh().changes == []
 
 
+@pytest.mark.variant
 def test_a_whole_type_that_is_gone_stays(at: Refreshing) -> None:
     """With the wrong region, a provider finds nothing. Another provider block confirms nothing."""
     at.provider(reads_by_id={"b": GONE, "c": GONE})

@@ -5,12 +5,14 @@ import pytest
 from tests.support.clouds.refreshing import SCHEMA, changes, thing, widget
 from tests.support.states.documents import instance
 
+pytestmark = pytest.mark.variant
+
 DRIFTED = {"new_state_json": thing("a", size=2)}
 
 
 @pytest.mark.parametrize(
     "second",
-    [thing("a"), pytest.param(None, marks=pytest.mark.variant)],
+    [thing("a"), None],
     ids=["flips back", "is gone"],
 )
 def test_a_value_that_the_second_read_denies_is_recorded_but_not_stored(at, second):
@@ -26,7 +28,6 @@ def test_a_value_that_the_second_read_denies_is_recorded_but_not_stored(at, seco
     assert changes(at.refresh()) == {"widget_thing.a": "settled"}
 
 
-@pytest.mark.variant
 def test_only_the_drifted_arguments_must_agree(at):
     at.put(widget("a"))
     at.provider(reads=[DRIFTED, {"new_state_json": thing("a", size=2, tags=["b"])}])
@@ -34,7 +35,6 @@ def test_only_the_drifted_arguments_must_agree(at):
     assert at.instances()["a"]["attributes"] == thing("a", size=2)
 
 
-@pytest.mark.variant
 def test_noise_costs_no_second_read(at):
     etag = {"name": "etag", "type": "string", "computed": True}
     block = {"attributes": [*SCHEMA["block"]["attributes"], etag]}

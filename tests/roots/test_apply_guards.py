@@ -2,8 +2,12 @@
 
 import uuid
 
+import pytest
+
 from tests.support.clouds.disk import REQUIRED, install_disk, item, use_account
 from tests.support.states.policies import stored
+
+pytestmark = pytest.mark.variant
 
 
 def refusal(repository, root, line):

@@ -42,7 +42,7 @@ def reviewed(repository):
     return repository
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_a_hotfix_of_plain_terraform_is_not_reverted(reviewed):
     apply_between(reviewed, rules('"hotfix"'))

@@ -10,6 +10,8 @@ from tests.support.modules.constructs_opentofu import ENCRYPTION
 from tests.support.modules.scoped_plans import install_providers
 from tests.support.modules.terraform import programs
 
+pytestmark = pytest.mark.variant
+
 CHANGED = "disk_item.changed (size changed outside Terraform)"
 DELETED = "disk_item.deleted (deleted outside Terraform)"
 

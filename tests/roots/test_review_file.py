@@ -135,6 +135,7 @@ def test_a_review_is_applied_in_another_checkout(repository, service, file):
     assert "its [[root]] table" in done.table["dns"][1]
 
 
+@pytest.mark.variant
 def test_an_unreviewed_change_stops_its_root_and_the_readers(repository, file):
     repository.root("net", 'R "a" { input = 1 }\nR "b" {}\noutput "v" { value = T.a.output }')
     repository.root("app", 'READ(net)\nR "a" { input = O.net.v }')

@@ -13,6 +13,8 @@ from pyengine.client.roots.reviewing.releases import release_digests
 from tests.support.teams.monorepo import git_module
 from tests.support.teams.reviewed_values import APPLY, PLAN
 
+pytestmark = pytest.mark.variant
+
 STOP = "these modules differ from the reviewed ones: "
 
 

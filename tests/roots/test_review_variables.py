@@ -69,6 +69,7 @@ def test_a_value_in_the_repository_takes_the_place_of_the_default(tmp_path, monk
     assert find_forgotten(root_with(tmp_path, "-var=tag=latest", table=table), ["tag"]) == []
 
 
+@pytest.mark.variant
 def test_an_apply_without_the_reviewed_variable_stops(repository):
     repository.root("app", SERVICE)
     repository.plan("-var tag=reviewed-tag -out ../review.json")

@@ -241,6 +241,7 @@ def test_a_notice_names_the_state_if_init_has_overridden_the_block(repository):
     assert notice in repository.kl("plan -recursive -list").err
 
 
+@pytest.mark.variant
 def test_a_plan_of_one_table_is_refused_for_another(repository):
     declare(repository, "dev", "prod")
     done = shell(repository, "kl plan -root dev -out=saved; ! kl apply -root prod saved")

@@ -34,7 +34,7 @@ def applied(repository):
     return repository
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_a_review_file_destroys_the_readers_first(applied):
     done = applied.kl("plan -recursive -destroy -out review.json")

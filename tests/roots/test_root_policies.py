@@ -9,6 +9,8 @@ from tests.support.modules.terraform import programs
 from tests.support.processes.forking import KL
 from tests.support.states.policies import stored
 
+pytestmark = pytest.mark.variant
+
 # The input of a terraform_data stands for a name in the cloud.
 UNIQUE = """
     select state_name, address, format('the name %s is taken', name) as message

@@ -35,7 +35,7 @@ def kl(repository, line, code=0, **variables):
     return done
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_failed_run_is_recorded_and_announced(repository, backend, chat):
     repository.root("db", f'R "a" {{\nfor_each = toset(["x"])\n{FAILS}\n}}')
     repository.root("app", "READ(db)")

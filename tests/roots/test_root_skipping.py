@@ -10,6 +10,8 @@ from tests.support.modules.scoped_plans import install_providers
 from tests.support.states.documents import state
 from tests.support.teams.monorepo import git_module
 
+pytestmark = pytest.mark.variant
+
 
 def test_a_root_is_skipped_until_an_input_or_its_state_changes(repository, service):
     repository.write("app/data.txt", "one")

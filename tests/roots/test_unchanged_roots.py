@@ -5,6 +5,8 @@ import pytest
 from tests.support.clouds.disk import App, item
 from tests.support.modules.scoped_plans import install_providers
 
+pytestmark = pytest.mark.variant
+
 # Because of its clock, no receipt lets -changed skip this root.
 IDLE = """
 READ(base)

@@ -86,7 +86,7 @@ def test_a_backup_is_complete_while_others_write(
         assert "already has Kilolock's schema" in text
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_restore_locks_every_state(kld, migrated, tmp_path):
     file = str(tmp_path / "all.dump")
     with running_server(migrated) as server:

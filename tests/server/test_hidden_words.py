@@ -58,6 +58,7 @@ def drifted(server):
     return team
 
 
+@pytest.mark.variant
 @pytest.mark.usefixtures("drifted")
 def test_no_view_or_page_shows_a_hidden_word(server):
     with server.database.connect("kl_query") as analyst:
@@ -127,6 +128,7 @@ def test_no_warning_without_a_comparison_of_hidden_words(server, query):
     assert "exempt_attribute" not in str(warnings_of(server, query))
 
 
+@pytest.mark.variant
 def test_a_word_that_only_a_past_version_has(server):
     def document(serial, word):
         return state(serial, block("acme_job", {"id": "j", "env": [{"SEED": word, "ZONE": "a"}]}))

@@ -11,6 +11,8 @@ from tests.support.processes.waiting import wait_for
 from tests.support.servers.service import running_server
 from tests.support.states.documents import instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 NEAR, FAR = (str(uuid.uuid5(uuid.NAMESPACE_URL, name)) for name in ("near", "far"))
 _REPORT_TIMEOUT = """
     create or replace function kl.object_users(

@@ -19,7 +19,8 @@ from tests.support.servers.daemons import all_sessions_busy, pgbouncer, running_
 from tests.support.servers.service import serving
 from tests.support.states.documents import instance, lock_info, resource, state
 
-pytestmark = pytest.mark.real_executables  # signals, and variables that libraries read at start
+# The tests depend on signals, and on variables that libraries read at start.
+pytestmark = [pytest.mark.variant, pytest.mark.real_executables]
 
 ODD_DEFAULTS = {
     "default_transaction_isolation": "repeatable read",
@@ -134,7 +135,6 @@ def test_migrate_and_doctor_through_pgbouncer(postgres):
     assert not re.search(r"(?m)^critical +database", done.output), done.output
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("more", ["", "ignore_startup_parameters = options"])
 def test_a_command_that_needs_a_session_refuses_pgbouncer(postgres, more):
     with pgbouncer(postgres, more) as pooled, pytest.raises(KilolockError, match="of its own"):

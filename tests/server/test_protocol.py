@@ -159,6 +159,7 @@ def test_what_is_no_json_object_is_refused(backend: Backend, body: bytes) -> Non
         assert (answer.status_code, answer.json()["error"]) == (400, "invalid_request")
 
 
+@pytest.mark.variant
 def test_waiting_ends_when_others_are_done(example: Backend) -> None:
     ann, bob = begin(example, KEY), begin(example, actor="bob@kl")
     with ThreadPoolExecutor() as pool:

@@ -14,6 +14,8 @@ from tests.support.servers.replicas import following
 from tests.support.servers.service import running_server
 from tests.support.states.documents import lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 _BLOCKED = """
     select count(*) from pg_stat_activity
     where datname = current_database() and wait_event_type = 'Lock'
@@ -38,7 +40,6 @@ def blocked_readers(server):
         yield
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("method", "path"),
     [("GET", "/ui"), ("POST", "/v1/call/list_states")],
@@ -116,7 +117,6 @@ def test_terraform_reads_from_the_replica_while_pages_hang_there(newest_cluster)
         assert (found, blocked) == (document["resources"], (SESSIONS,))
 
 
-@pytest.mark.variant
 def test_the_map_of_a_state_with_many_modules_counts_every_resource(service, backend):
     resources = [resource(f"r{no}", module=f"module.m{no // 2}") for no in range(2000)]
     backend.post(state(1, *resources)).raise_for_status()
@@ -125,7 +125,6 @@ def test_the_map_of_a_state_with_many_modules_counts_every_resource(service, bac
     assert len(re.findall("h1v1h-1z", page)) == 2 * len(resources)  # a wide and a tall map
 
 
-@pytest.mark.variant
 def test_queries_in_the_web_ui_hold_no_connection_of_other_pages(service):
     sleeping = """
         select pid from pg_stat_activity
@@ -139,7 +138,6 @@ def test_queries_in_the_web_ui_hold_no_connection_of_other_pages(service):
     assert (held, asked.result().status_code) == ([], 400)
 
 
-@pytest.mark.variant
 def test_scrapes_share_one_connection(service, backend):
     with ThreadPoolExecutor(20) as threads, service.database.connect("postgres") as conn:
         with conn.transaction():
@@ -166,7 +164,6 @@ def test_pages_and_reports_have_a_statement_timeout(newest_cluster):
     assert "KL_REPORT_SECONDS" in report.text
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("accepted", "encoding"),
     [("br, gzip", "gzip"), ("gzip;q=0.5", "gzip"), ("gzip;q=0, br", None), ("identity", None)],

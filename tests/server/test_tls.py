@@ -13,6 +13,8 @@ from tests.support.processes.waiting import wait_for
 from tests.support.servers.clusters import Cluster
 from tests.support.servers.service import serving
 
+pytestmark = pytest.mark.variant
+
 
 def _accepts(trust: ssl.SSLContext, url: str) -> bool:
     try:

@@ -187,6 +187,7 @@ _ARGUMENTS: Json = {
 }
 
 
+@pytest.mark.variant
 def test_strangers_learn_and_change_nothing(world: tuple[Database, str, str]) -> None:
     database, name, ours = world
     with database.connect("postgres") as root, database.connect() as session:

@@ -132,6 +132,7 @@ async def _nested_loops_for(database, query):
     return setting
 
 
+@pytest.mark.variant
 def test_only_a_join_of_views_loses_its_nested_loops(newest_cluster):
     """Without them, a query about one state or object would read the objects of all states."""
     of_one = "select region from kl.inventory where state_name = 's0'"

@@ -159,6 +159,7 @@ def test_what_is_masked_and_what_is_not(analyst: Connection) -> None:
     assert outputs == {"secret": MASK, "open": {"sensitive": True}}
 
 
+@pytest.mark.variant
 def test_the_output_of_a_store_block_is_masked(database: Database) -> None:
     def stored(text: str) -> Json:
         # For `input = { dsn = var.secret }`, Terraform marks only the unused sensitive_output.

@@ -97,6 +97,7 @@ def stored(database, name, values):
     return found
 
 
+@pytest.mark.variant
 def test_a_text_with_a_password_is_masked(database):
     assert [text for text in stored(database, "text", SECRETS) if text != MASK] == []
 

@@ -7,6 +7,8 @@ from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
 from tests.support.states.readers import marks
 
+pytestmark = pytest.mark.variant
+
 VPC = "vpc-0a1b2c3d4e5f60718"
 GROUP = "/subscriptions/5b8e2a1c-7a0e-4c1d-9a55-1d2f3b4c5d6e/resourceGroups"
 _TAKEN_APART = "select pg_stat_get_xact_function_calls('kl_internal.find_identifiers'::regproc)"
@@ -36,7 +38,6 @@ def root(database):
         yield conn
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("is_cached", [True, False])
 def test_other_objects_are_not_taken_apart(database, root, is_cached):
     put(database, "owner", state(1, owners("aws_vpc", VPC)))
@@ -60,7 +61,6 @@ def test_unusual_identifiers_are_found(database, root, name):
     assert users(root) == [("thing.a[0]",)]
 
 
-@pytest.mark.variant
 def test_more_identifiers_than_the_filter_takes(database, root):
     identifiers = [f"vpc-{no:017}" for no in range(501)]
     put(database, "owner", state(1, owners("aws_vpc", *identifiers)))

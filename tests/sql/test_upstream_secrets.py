@@ -78,7 +78,7 @@ def test_the_order_of_writes_does_not_matter(database, order):
     assert (shown(database), shown(database, "bystander")) == ([MASKED], [CLEAR])
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_no_view_shows_current_or_rotated_values(database):
     put(database, "db", upstream(1, sensitive=False), upstream(2, NEXT, sensitive=False))
     put(database, "app", reader(1, outputs={"copy": output([f"<{SECRET}>"])}))

@@ -11,6 +11,8 @@ from tests.support.servers import browsing
 from tests.support.servers.service import Backend
 from tests.support.states.documents import lock_info, state
 
+pytestmark = pytest.mark.variant
+
 # Does what a page may try, and returns what it could read. A form can send the same as "no-cors".
 ATTACK = """async (address) => {
     const read = []

@@ -97,7 +97,7 @@ def test_her_pages(guarded, browser, token):
             assert leaks(page.content()) == [], path
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize("has_plan", [False, True])
 def test_her_checks(guarded, token, has_plan):
     new = change("aws_vpc.new", "create", None, {"cidr_block": "10.7.2.0/24"})
