@@ -102,7 +102,8 @@ def _uses_older_postgresql(item: pytest.Item) -> bool:
 
 def _release_of(item: pytest.Item) -> object:
     """Return the commit of the recorded release that a test has as its parameter, or None."""
-    return _params_of(item).get("commit")
+    params = _params_of(item)
+    return params.get("commit", params.get("release"))
 
 
 def _params_of(item: pytest.Item) -> dict[str, object]:

@@ -2,11 +2,14 @@
 
 A test's tenth follows from the names of its file and its function alone. So it is the same on
 every machine, and stays the same when other tests are added. The IDs of parameters do not count,
-because some contain the path of a binary.
+because some contain the path of a binary. Only the tests of recorded releases are divided by their
+parameter, so that those of one release share its upgrade.
 """
 
 import zlib
 from pathlib import Path
+
+from tests.support.project.releases import RELEASES
 
 TURNS = 10
 _TURN_FILE = Path(__file__).parents[3] / ".ci" / "turn"
@@ -17,6 +20,6 @@ def current_turn():
 
 
 def turn_of(item, release):
-    """Return a test's turn. All tests of a recorded release have one, and so share its upgrade."""
-    key = release or f"{item.path.name}::{item.originalname}"
-    return zlib.crc32(key.encode()) % TURNS
+    if release in RELEASES:  # there are too few for a hash to divide them evenly
+        return RELEASES.index(release) % TURNS
+    return zlib.crc32(f"{item.path.name}::{item.originalname}".encode()) % TURNS
