@@ -26,7 +26,7 @@ def estate(terraform):
         yield Estate(terraform, cloud)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.opentofu
 def test_an_edit_of_a_computed_path_reads_only_its_key(estate):
     estate.create(COMPUTED)

@@ -36,6 +36,7 @@ def statuses(backend):
     return [status for (status,) in backend.rows(query)]
 
 
+@pytest.mark.variant
 def test_a_plain_apply_applies_the_plan_that_it_has_made(terraform, backend):
     write_version(terraform, TWO, 1)
     run(wrapped(terraform, 'echo "$@" >>calls'), "apply -auto-approve")
@@ -115,6 +116,7 @@ def test_an_unattended_apply_plans_again_after_another_write(terraform, backend,
         assert "diagnostic" not in types
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("line", ["apply -auto-approve", "apply saved"])
 def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
     write_version(terraform, TWO, 1)
@@ -128,7 +130,7 @@ def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        pytest.param(TWO, "apply -auto-approve", marks=pytest.mark.quick),
+        pytest.param(TWO, "apply -auto-approve", marks=pytest.mark.variant),
         (TWO, "apply saved"),
         ('R "a" {}\n{{=>R "b" {} }}', "apply -auto-approve -f main.tf"),
         ('R "a" {}\noutput "o" { value = {{1=>2}} }', "apply -auto-approve -changed"),

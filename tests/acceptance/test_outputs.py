@@ -10,7 +10,7 @@ from tests.support.servers.service import Backend
 from tests.support.states.documents import state
 from tests.support.states.output_types import CASES
 
-pytestmark = pytest.mark.opentofu
+pytestmark = [pytest.mark.variant, pytest.mark.opentofu]
 
 OUTPUTS = r"""
 output "text" { value = "a \"b\" ${"$"}{c} <d> ü\ttab" }

@@ -19,6 +19,8 @@ from tests.support.modules.scoped_plans import skip_checksums
 from tests.support.modules.terraform import Terraform
 from tests.support.servers.service import Backend
 
+pytestmark = pytest.mark.variant
+
 MAIN = """
 resource "aws_s3_bucket" "logs" {
   for_each = toset(["audit", "access.log"])

@@ -17,6 +17,8 @@ from tests.support.modules.terraform import Terraform
 from tests.support.processes.choosing import some
 from tests.support.servers.service import running_server
 
+pytestmark = pytest.mark.variant
+
 ARCHIVE = """
 data "archive_file" "code" {
   type        = "zip"

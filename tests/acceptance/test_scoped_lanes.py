@@ -15,6 +15,8 @@ from tests.support.processes.waiting import wait_for
 from tests.support.servers.service import running_server
 from tests.support.states.documents import lock_info
 
+pytestmark = pytest.mark.variant
+
 TWO = 'R "a" { input = {{1=>2}} }\n-- b.tf --\nR "b" { input = [{{1=>2}}, T.a.id] }'
 WORKING = """
 R "first" {}
@@ -38,7 +40,6 @@ def _runs(backend, columns):
     return backend.rows(query)
 
 
-@pytest.mark.variant
 @pytest.mark.opentofu
 def test_an_apply_is_a_row(terraform, backend, lane):
     applied(terraform, TWO)

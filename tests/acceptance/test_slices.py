@@ -9,7 +9,7 @@ from tests.support.modules.terraform import Folders, Terraform
 from tests.support.servers.service import Backend
 from tests.support.states.equality import objects
 
-pytestmark = pytest.mark.opentofu
+pytestmark = [pytest.mark.variant, pytest.mark.opentofu]
 
 NETWORK = 'module "network" {\n  source = "./network"\n}\n'
 REST = """
@@ -55,7 +55,6 @@ def test_two_teams_split_a_state(backend: Backend, terraform: Terraform, folder:
     assert count == {"a": 1, "app": 1, "b": 1, "vpc": 3}
 
 
-@pytest.mark.variant
 def test_a_state_of_its_own_moves_into_a_slice(
     backend: Backend, terraform: Terraform, folder: Folders
 ) -> None:

@@ -4,6 +4,8 @@ import pytest
 
 from tests.support.modules.scoped_plans import run, write_version
 
+pytestmark = pytest.mark.variant
+
 MACHINES = """
 R "vm" { for_each = toset(["web", "db", "mail"]) }
 R "other" {}
@@ -30,19 +32,16 @@ def test_destroy_takes_every_target_and_names_an_idle_one(machines):
     assert done.err.count("matches no object") == 1
 
 
-@pytest.mark.variant
 def test_a_saved_destroy_keeps_its_target(machines):
     run(machines, f"plan -destroy {WEB} -out=saved")
     run(machines, "apply saved")
     assert stored(machines) == ["other", 'vm["db"]', 'vm["mail"]']
 
 
-@pytest.mark.variant
 def test_the_prompt_does_not_announce_the_destruction_of_everything(machines):
     assert "perform these actions?" in run(machines, f"apply -destroy {WEB}", 1).out
 
 
-@pytest.mark.variant
 def test_destroy_refuses_any_other_scope(machines):
     for flags in ("-changed", "-recursive", "-with-dependents", "-skip-reverts"):
         run(machines, f"apply -destroy {WEB} -auto-approve {flags}", 2)
@@ -52,7 +51,6 @@ def test_destroy_refuses_any_other_scope(machines):
     assert len(stored(machines)) == 4
 
 
-@pytest.mark.variant
 def test_another_backend_gets_the_target_of_a_destroy(folder):
     terraform = folder()
     write_version(terraform, MACHINES, 1)
@@ -62,7 +60,6 @@ def test_another_backend_gets_the_target_of_a_destroy(folder):
     assert stored(terraform) == ["other", 'vm["db"]', 'vm["mail"]']
 
 
-@pytest.mark.variant
 def test_a_target_in_a_keyed_module_can_be_the_first_apply(terraform):
     call = 'module "m" {\nsource = "./m"\nfor_each = toset(["x", "y"])\n}\n'
     write_version(terraform, f'{call}-- m/main.tf --\nR "a" {{}}\nR "b" {{}}', 1)

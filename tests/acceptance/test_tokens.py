@@ -15,7 +15,7 @@ from tests.support.network.certificates import self_signed
 from tests.support.servers.clusters import Cluster, Database
 from tests.support.servers.service import serving
 
-pytestmark = pytest.mark.opentofu
+pytestmark = [pytest.mark.variant, pytest.mark.opentofu]
 
 PRODUCER = """
 resource "terraform_data" "db" { input = { host = "db.example", password = "planted" } }
@@ -103,7 +103,6 @@ def test_another_configuration_reads_the_outputs_only(guarded: Guarded, folder: 
     assert "planted" not in (consumer.folder / "terraform.tfstate").read_text(encoding="utf-8")
 
 
-@pytest.mark.variant
 def test_a_reader_can_plan_without_a_lock_and_not_write(guarded: Guarded, folder: Folders) -> None:
     terraform = folder()
     guarded.login(terraform, "looked-at", guarded.token("state:read"))

@@ -51,7 +51,7 @@ def arguments(job, command):
     return set(shlex.split(line))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_pull_request_has_one_comment_with_the_newest_summary(repository):
     for text in ("first plan", "second plan"):
         job = repository.run("pull_request", repository.commit(text))

@@ -13,6 +13,8 @@ from tests.support.servers.guarded import Guarded
 from tests.support.servers.service import running_server
 from tests.support.states.documents import instance, lock_info, remote_state, resource, state
 
+pytestmark = pytest.mark.variant
+
 WRITE = ["state:read", "state:write"]
 OUTPUTS = {"vpc": {"value": "vpc-1", "type": "string"}}
 NAMES = ("apps/web", "global/dns", "docs/site", "vault/keys")
@@ -98,7 +100,6 @@ def test_write_one_prefix_and_read_the_outputs_of_another(guarded, kld, issuer, 
     assert row["permissions"] == [*WRITE, "outputs:read", "state:view", "metrics:read"]
 
 
-@pytest.mark.variant
 def test_repeated_limits_all_count(guarded, kld):
     def token(*options):
         return kld("token", "create", "repeated", "--permission=state:read", *options)
@@ -111,7 +112,6 @@ def test_repeated_limits_all_count(guarded, kld):
     assert "the state prefix is empty" in token(prefixes[0], "--state-prefix=")
 
 
-@pytest.mark.variant
 def test_a_prefix_belongs_to_the_environment_of_its_grant(guarded):
     token = create(
         guarded,
@@ -131,7 +131,6 @@ def test_a_prefix_belongs_to_the_environment_of_its_grant(guarded):
         assert conn.execute("select count(*) from kl.resources").fetchone() == (4,)
 
 
-@pytest.mark.variant
 def test_readers_are_listed_as_far_as_the_grants_reach(guarded):
     block = "data.terraform_remote_state.dns"
     reads = [{"block": block, "instances": {block: "global/dns"}, "outputs": ["vpc"]}]
@@ -202,7 +201,6 @@ def test_grants_for_slices(guarded, kld):
     assert sent.json()["error"] == "outside_slice"
 
 
-@pytest.mark.variant
 def test_an_expired_token_finishes_only_where_it_may_write(guarded):
     backend = guarded.server.backend(f"late/{uuid.uuid4()}")
     grants = {"permissions": ["state:read"]}, {"permissions": WRITE, "state_prefix": "late/"}
@@ -286,7 +284,6 @@ def test_grants_and_reads_outlast_a_restore_and_a_move(newest_cluster, tmp_path)
             check(restored)
 
 
-@pytest.mark.variant
 def test_repeated_scopes_all_count(guarded, kld):
     usual = "--issuer=https://login.example.com --client-id=kl --claim=a=b --permission=state:view"
     kld("rule", "create", "staff", *usual.split(), "--scopes=openid email", "--scopes=groups")

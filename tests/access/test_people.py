@@ -13,6 +13,8 @@ from tests.support.modules.terraform import Terraform, programs
 from tests.support.states.documents import resource, state
 from tests.support.teams.monorepo import Monorepo
 
+pytestmark = pytest.mark.variant
+
 ANN, BOB = "ann@example.com", "bob@example.com"
 GRANTS = (
     "--grant=state:read,state:write state-prefix=shop/ claim=groups=shop",
@@ -80,13 +82,11 @@ def test_members_of_no_one_and_two_teams(guarded, company):
         assert {row["name"].partition("/")[0] for row in listed} == prefixes
 
 
-@pytest.mark.variant
 def test_a_condition_on_an_email_address_needs_a_verified_one(company):
     assert company.exchange(ANN, []).status_code == 200
     assert company.exchange(ANN, [], email_verified=False).status_code == 403
 
 
-@pytest.mark.variant
 def test_the_listing_and_the_audit_trail_show_the_conditions(guarded, company, kld):
     assert "both/  claim=groups=shop  claim=groups=net" in kld("rule", "list")
     company.sign_in(BOB, ["net"])
@@ -96,7 +96,6 @@ def test_the_listing_and_the_audit_trail_show_the_conditions(guarded, company, k
     assert [grant["claims"] for grant in events["exchange_token"]] == [{"groups": "net"}]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("claims", [None, {}, "a=b", {"a": ""}, {"a": []}, {"a": 1}, {"a": [[]]}])
 def test_a_malformed_condition_is_refused(guarded, issuer, claims):
     rule = {"name": "bad", "issuer": issuer.url, "audience": "a", "claims": {"a": "b"}}
@@ -105,7 +104,6 @@ def test_a_malformed_condition_is_refused(guarded, issuer, claims):
     assert "the claims of a grant must be" in response.text
 
 
-@pytest.mark.variant
 def test_a_stored_token_has_no_conditions(kld):
     assert "only the grant of a rule" in kld("token", "create", "x", GRANTS[0])
     assert "use claim=NAME=VALUE" in kld("token", "create", "x", "--grant=admin claim=groups")
@@ -127,7 +125,6 @@ def test_revoking_a_person_ends_their_sign_ins_but_no_job(company, kld):
     assert f"for {eve}, in a CI job" in kld("token", "list")
 
 
-@pytest.mark.variant
 def test_kl_token_prints_no_expired_token(guarded, company, kl):
     url, token = guarded.server.url, company.sign_in(ANN)
     trust.save_token(url, token)
@@ -141,7 +138,6 @@ def test_kl_token_prints_no_expired_token(guarded, company, kl):
     assert "sign in again" in done.err
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(("year", "is_expired"), [(2020, True), (2999, False)])
 def test_kl_token_knows_the_expiry_during_an_outage(kl, year, is_expired):
     with socket.socket() as not_listening:
@@ -189,7 +185,6 @@ def test_persons_decide_only_if_both_runs_have_one(guarded, company, shop, heade
         assert f"{ANN} <abbr" in page.text
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("claims", "in_messages", "on_pages"),
     [
@@ -251,7 +246,6 @@ def test_two_stored_tokens_are_two_actors(guarded, company, shop):
     assert only_warns(bob, headers={})  # he has chosen that actor
 
 
-@pytest.mark.variant
 def test_a_state_mv_stops_only_other_persons(company, shop):
     moves = [{"address": "terraform_data.a", "to": "terraform_data.b"}]
     company.call(company.sign_in(ANN), "move_resources", state=shop.name, moves=moves, apply=True)

@@ -9,13 +9,15 @@ from tests.support.network.gateway import running_gateway
 from tests.support.states.documents import instance, resource, state
 from tests.support.states.policies import change, plan
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.mark.parametrize(
     ("function", "status", "code", "exit_code"),
     [
         ("object_users", 403, "forbidden", 3),
-        pytest.param("namesakes", 403, "forbidden", 3, marks=pytest.mark.variant),
-        pytest.param("unsearched_states", 400, "query_failed", 1, marks=pytest.mark.variant),
+        ("namesakes", 403, "forbidden", 3),
+        ("unsearched_states", 400, "query_failed", 1),
     ],
 )
 def test_a_failed_search_fails_the_check(

@@ -12,6 +12,8 @@ from tests.support.servers.service import running_server
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture(scope="module")
 def database(newest_cluster):
@@ -54,7 +56,6 @@ def test_only_the_failed_step_is_undone(server, step):
     assert doctor_warns(server, backend.name) == (step == "settle_drift")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("step", ["settle_drift", "refresh_statistics"])
 @pytest.mark.parametrize("sqlstate", ["57014", "40P01", "40001", "55P03"])
 def test_a_cancellation_or_conflict_undoes_the_write(server, database, monkeypatch, step, sqlstate):
@@ -67,7 +68,6 @@ def test_a_cancellation_or_conflict_undoes_the_write(server, database, monkeypat
     assert backend.get().status_code == 404
 
 
-@pytest.mark.variant
 def test_other_steps_and_repairs_still_fail(server, kl, monkeypatch):
     monkeypatch.setenv("KL_STATE_URL", server.url)
     backend = server.backend()
@@ -80,7 +80,6 @@ def test_other_steps_and_repairs_still_fail(server, kl, monkeypatch):
     assert backend.versions() == 1
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("kept", [["a"], []])
 def test_a_scheduled_refresh_repeats_early_after_a_failure(server, kl, monkeypatch, kept):
     def is_due():

@@ -18,7 +18,7 @@ def _write_modules(directory, *names):
         path.write_text(f"raise SystemExit('this is our own {name}')")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize(("program", "command"), [(KL, "plan"), (KLD, "serve")], ids=["kl", "kld"])
 def test_pythonpath_replaces_neither_kilolock_nor_a_library(tmp_path, program, command):
     _write_modules(tmp_path, *_PACKAGES, "click", "logging", "platform", "secrets")

@@ -7,6 +7,8 @@ from pyengine.client.git.replay import Replays
 from pyengine.client.git.work_tree import read_work_tree
 from tests.support.teams.branches import shell
 
+pytestmark = pytest.mark.variant
+
 
 def commit(top, text):
     (top / "t ä.yml").write_bytes(text.replace("|", "\n").encode())
@@ -51,7 +53,6 @@ UNMERGED = {
 }
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("name", MERGED | UNMERGED)
 def test_a_commit_is_replayed_on_the_base(tmp_path, name):
     base, applied, *later = (MERGED | UNMERGED)[name]

@@ -18,8 +18,7 @@ from tests.support.states.documents import (
 WEB, MAIL = resource("web"), resource("mail")
 FILE = Path("old/app.tfstate")
 
-pytestmark = pytest.mark.usefixtures("at")
-variant = pytest.mark.variant
+pytestmark = [pytest.mark.variant, pytest.mark.usefixtures("at")]
 
 
 def save(document):
@@ -61,7 +60,6 @@ def test_only_a_file_from_the_history_is_replaced(run, app):
         assert json.loads(FILE.read_bytes()) == theirs
 
 
-@variant
 def test_a_mirror_does_not_undo_a_restore_of_its_source(run):
     for document in (state(1, WEB), state(2, MAIL)):
         save(document)
@@ -71,7 +69,6 @@ def test_a_mirror_does_not_undo_a_restore_of_its_source(run):
     assert json.loads(FILE.read_bytes()) == state(1, WEB)
 
 
-@variant
 def test_a_repeated_export_records_the_departure_unless_it_is_a_mirror(run, app):
     departed = "select state_name from kl.departed_states where state_name = %(name)s"
     save(state(1, WEB))
@@ -84,7 +81,6 @@ def test_a_repeated_export_records_the_departure_unless_it_is_a_mirror(run, app)
     assert app.rows(departed) == [(app.name,)]
 
 
-@variant
 def test_the_file_that_terraform_migrated_is_replaced_after_a_prune(run, app):
     save(state(10, WEB))
     assert migrate_with_terraform(app, state(1, WEB, lineage=OTHER_LINEAGE)) == 200
@@ -94,7 +90,6 @@ def test_the_file_that_terraform_migrated_is_replaced_after_a_prune(run, app):
     assert json.loads(FILE.read_bytes())["resources"] == [MAIL]
 
 
-@variant
 def test_an_encrypted_file_is_compared_by_its_bytes(run, app):
     ours = json.loads(ENCRYPTED)
     save(ours)
@@ -107,7 +102,6 @@ def test_an_encrypted_file_is_compared_by_its_bytes(run, app):
     assert run("migrate to old") == 0
 
 
-@variant
 def test_only_an_export_to_the_origin_lets_the_state_return(run, app):
     save(state(1, WEB))
     assert run("migrate from old") == 0
@@ -164,7 +158,6 @@ def test_a_repair_in_an_outdated_checkout_does_not_bring_a_state_back(run, app, 
     assert app.lock(apply).is_success
 
 
-@variant
 def test_a_state_with_an_apply_after_its_export_is_still_in_use(run, app):
     apply = lock_info("later", "OperationTypeApply")
     save(state(1, WEB))

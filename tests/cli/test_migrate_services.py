@@ -37,7 +37,7 @@ def reading_outputs(workspace):
     return state(1, resource("up", values, mode="data", type="tfe_outputs"))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_placeholder_of_a_pull_replaces_no_state(mirror, hcp):
     write({"app/main.tf": hcp.block('name = "app"') + 'resource "terraform_data" "a" {}'})
     apply_in("app")
@@ -72,7 +72,7 @@ def test_a_loose_file_that_claims_marks_gets_a_warning(mirror):
     assert "state pull" not in mirror.run("source").err
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_tfe_outputs_of_a_switched_workspace_is_stale(mirror, hcp):
     for name in ("net", "dns"):
         hcp.add(name, state(1, resource(name)))
@@ -135,7 +135,7 @@ def test_a_reader_of_a_switched_state_is_stale(mirror, hcp, gitlab):
     }
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_empty_http_block_counts_as_switched_only_with_a_table(mirror):
     mirror.save("app.tfstate", state(1, resource("a")))
     mirror.update()

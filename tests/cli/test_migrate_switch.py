@@ -13,6 +13,8 @@ from pyengine.client.configuration.values.remote_state_urls import find_reads
 from tests.support.modules.switching import Repository, backend, read, reader, tree, write
 from tests.support.states.documents import encoded, instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture
 def repository(kl, service):
@@ -81,7 +83,6 @@ def test_a_reader_switches_only_with_or_after_its_upstream(repository):
     assert f'"{repository.url}/net"' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_other_repositories(repository):
     config = {"value": {"bucket": "b", "key": "net.tfstate"}}
     values = instance({"backend": "s3", "config": config, "workspace": None})
@@ -96,7 +97,6 @@ def test_other_repositories(repository):
     assert '"http"' in read("r.tf")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
@@ -165,7 +165,6 @@ def test_workspaces_are_declared(repository, encoding):
     ]
 
 
-@pytest.mark.variant
 def test_a_variable_is_not_replaced_by_its_default(repository):
     for name in ("dev/net", "prod/net"):
         repository.imported(name)
@@ -219,7 +218,6 @@ def test_recursive_evaluates_each_new_address(repository, text, space, form, exp
     assert found.url == f"{repository.url}/{expected}"
 
 
-@pytest.mark.variant
 def test_a_reader_is_not_said_to_read_what_it_only_may_read(repository):
     repository.imported("net")
     write({"net/b.tf": backend("net.tfstate"), "app/r.tf": reader('"net.tfstate"')})
@@ -229,7 +227,6 @@ def test_a_reader_is_not_said_to_read_what_it_only_may_read(repository):
     assert "cannot tell whether it reads a switched state" in left["far/r.tf"]
 
 
-@pytest.mark.variant
 def test_keys_of_workspaces_and_disabled_readers(repository):
     for name, key in {"dev": "env:/dev/a/net.tfstate", "a/net": "a/net.tfstate"}.items():
         repository.imported(name, key)
@@ -246,7 +243,6 @@ def test_keys_of_workspaces_and_disabled_readers(repository):
     assert f'"{repository.url}/a/net"' in read("disabled/r.tf")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("files", "reason"),
     [
@@ -270,7 +266,6 @@ def test_stale_readers_that_are_left(repository, files, reason):
     assert Path("app/r.tf").read_bytes() == before
 
 
-@pytest.mark.variant
 def test_a_declared_variable_file_completes_a_reader(repository):
     repository.imported("net")
     repository.imported("app")

@@ -9,6 +9,8 @@ import pytest
 from tests.support.modules.switching import Repository, backend, read, reader, tree, write
 from tests.support.states.documents import encoded, state
 
+pytestmark = pytest.mark.variant
+
 PARTIAL = 'terraform {\n  backend "s3" {}\n}\n'
 CALL = 'module "m" {\n  source = "../m"\n  key = "net.tfstate"\n}\n'
 
@@ -50,7 +52,6 @@ def test_a_template_cannot_reach_a_state_of_another_bucket(repository):
     assert f'{{ "dev" = "{repository.url}/dev/net" }}[var.env]' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_a_module_keeps_following_its_arguments(repository):
     """It may have callers in other repositories."""
     module = 'variable "key" {}\n' + reader("var.key")
@@ -59,7 +60,6 @@ def test_a_module_keeps_following_its_arguments(repository):
     assert f'"net.tfstate" = "{repository.url}/net" }}[var.key]' in read("m/r.tf")
 
 
-@pytest.mark.variant
 def test_opentofu_files_are_rewritten(repository, monkeypatch):
     monkeypatch.setenv("KL_IAC_BIN", "tofu")
     write({"net/b.tofu": backend("net.tfstate"), "app/r.tofu": reader('"net.tfstate"')})
@@ -67,7 +67,6 @@ def test_opentofu_files_are_rewritten(repository, monkeypatch):
     assert all(f'"{repository.url}/net"' in read(name) for name in ("net/b.tofu", "app/r.tofu"))
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("files", "left"),
     [
@@ -83,7 +82,6 @@ def test_readers_that_are_not_evaluated_are_listed(repository, files, left):
     assert repository.switch() == {}
 
 
-@pytest.mark.variant
 def test_workspace_use_in_an_opentofu_module(repository):
     write({"net/b.tf": backend("net.tfstate") + CALL})
     write({"m/m.tofu": "locals { a = tofu.workspace }"})
@@ -111,7 +109,6 @@ def test_a_backup_is_ignored_and_never_replaced(repository, monkeypatch):
     assert "no state files match" in repository.run("from", ".").err
 
 
-@pytest.mark.variant
 def test_a_switched_state_outside_the_selection(repository):
     write({"net/b.tf": backend("net.tfstate")})
     repository.switch()
@@ -121,7 +118,6 @@ def test_a_switched_state_outside_the_selection(repository):
     assert list(repository.switch(exit_code=1)) == ["app/r.tf"]
 
 
-@pytest.mark.variant
 def test_a_directory_that_cannot_be_listed(repository, monkeypatch):
     write({"net/b.tf": backend("net.tfstate"), "app/r.tf": reader('"net.tfstate"')})
     scandir = os.scandir
@@ -135,7 +131,6 @@ def test_a_directory_that_cannot_be_listed(repository, monkeypatch):
     assert "cannot be listed" in repository.switch(exit_code=1)["app"]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("text", "reason"),
     [

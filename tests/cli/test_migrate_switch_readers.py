@@ -7,6 +7,8 @@ import pytest
 from tests.support.modules.switching import Repository, backend, having_read, read, reader, write
 from tests.support.states.documents import encoded, state
 
+pytestmark = pytest.mark.variant
+
 VARIABLES = 'variable "bucket" {}\nvariable "env" {}\n'
 
 
@@ -37,7 +39,6 @@ def test_only_the_recorded_state_is_in_the_map(repository):
     assert f'address = {{ {entry} }}["${{var.bucket}}/${{var.env}}"]\n' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_a_record_replaces_a_default_that_was_never_used(repository):
     root(repository, "net")
     app(repository, 'variable "key" { default = "example" }\n' + reader("var.key"), "net")
@@ -45,7 +46,6 @@ def test_a_record_replaces_a_default_that_was_never_used(repository):
     assert f'{{ "net.tfstate" = "{repository.url}/net" }}[var.key]' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_a_record_from_before_an_edit_is_ignored(repository):
     for name in ("old", "new"):
         root(repository, name)
@@ -54,7 +54,6 @@ def test_a_record_from_before_an_edit_is_ignored(repository):
     assert f'address = "{repository.url}/new"' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_an_abandoned_state_is_out_of_reach(repository):
     root(repository, "prod/net")
     repository.imported("old/net", document=state())
@@ -64,7 +63,6 @@ def test_an_abandoned_state_is_out_of_reach(repository):
     assert f'{{ "prod" = "{repository.url}/prod/net" }}[var.env]' in read("app/r.tf")
 
 
-@pytest.mark.variant
 def test_one_instance_gets_no_constant(repository):
     root(repository, "east")
     app(repository, reader("each.key", '  for_each = toset(["east.tfstate"])\n'), "east")
@@ -72,7 +70,6 @@ def test_one_instance_gets_no_constant(repository):
     assert "}[each.key]" in read("app/r.tf")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("config", ["var.state", "merge(var.state, {})"])
 def test_a_variable_config_gets_no_constant(repository, config):
     root(repository, "east")
@@ -105,7 +102,6 @@ def test_a_reader_of_a_pulled_state_is_reported(repository, kind, config):
     assert "cannot tell" in repository.switch(exit_code=1)["app/r.tf"]
 
 
-@pytest.mark.variant
 def test_a_gcs_reader_in_another_repository(repository):
     write({f".copy/{repository.bucket}/net/default.tfstate": encoded(state())})
     repository.run("from", ".copy")

@@ -7,6 +7,8 @@ import pytest
 from tests.support.modules.switching import Repository, backend, read, reader, tables, tree, write
 from tests.support.states.documents import state
 
+pytestmark = pytest.mark.variant
+
 USE = 'locals { a = "db-${terraform.workspace}" } # terraform.workspace\n'
 
 
@@ -32,7 +34,6 @@ def test_uses_become_a_variable_without_a_default(repository):
     assert "variables" not in tables()["net:prod"]
 
 
-@pytest.mark.variant
 def test_a_variable_of_that_name_keeps_its_meaning(repository):
     write({"app/m.tf": USE + 'variable "workspace" { default = "analytics" }'})
     assert repository.switch() == {}
@@ -40,7 +41,6 @@ def test_a_variable_of_that_name_keeps_its_meaning(repository):
     assert tables()["app:prod"]["variables"] == {"terraform_workspace": "prod"}
 
 
-@pytest.mark.variant
 def test_the_default_workspace_alone_is_not_tied(repository):
     repository.imported("db")
     write({"db/b.tf": backend("db.tfstate"), "db/m.tf": USE})
@@ -54,7 +54,6 @@ def test_a_destroy_time_provisioner_cannot_use_a_variable(repository):
     assert "m.tf:4 uses terraform.workspace" in repository.switch()["app"]
 
 
-@pytest.mark.variant
 def test_a_linked_file_changes_for_all_or_for_none(repository):
     write({"app/m.tf": USE})
     Path("net/m.tf").symlink_to("../app/m.tf")
@@ -66,7 +65,6 @@ def test_a_linked_file_changes_for_all_or_for_none(repository):
     assert read("net/workspace.tf") == read("app/workspace.tf")
 
 
-@pytest.mark.variant
 def test_an_empty_workspace_gets_no_active_table(repository):
     repository.imported("app@review", "env:/review/app.tfstate", state())
     done = repository.run("switch", ".", "-json")
@@ -75,7 +73,6 @@ def test_an_empty_workspace_gets_no_active_table(repository):
     assert '# name = "review"' in read(".kl.toml")
 
 
-@pytest.mark.variant
 def test_scripts_that_select_a_workspace_are_listed(repository):
     write({".github/workflows/a.yml": "env: {TF_WORKSPACE: prod}", "b.sh": "terraform plan"})
     write({"Makefile": "\tterraform workspace select prod", "README.md": "workspace select"})
@@ -83,7 +80,6 @@ def test_scripts_that_select_a_workspace_are_listed(repository):
     assert done.json["scripts"] == ["Makefile", ".github/workflows/a.yml"]
 
 
-@pytest.mark.variant
 def test_the_variable_joins_a_file_that_has_a_reader(repository):
     write({"app/m.tf": USE, "app/workspace.tf": reader('"env:/prod/net.tfstate"')})
     assert repository.switch() == {}
@@ -91,7 +87,6 @@ def test_the_variable_joins_a_file_that_has_a_reader(repository):
     assert 'variable "workspace"' in read("app/workspace.tf")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     "files",
     [
@@ -107,7 +102,6 @@ def test_names_that_do_not_mean_the_workspace(repository, files):
     assert "variables" not in tables()["app:prod"]
 
 
-@pytest.mark.variant
 def test_tests_and_atlantis_projects_are_listed(repository):
     write({"app/m.tf": USE, "app/tests/a.tftest.hcl": "", "net/a.tftest.hcl": ""})
     write({"atlantis.yaml": "projects:\n- dir: app\n  workspace: prod\n"})
@@ -115,7 +109,6 @@ def test_tests_and_atlantis_projects_are_listed(repository):
     assert done.json["scripts"] == ["atlantis.yaml", "app/tests/a.tftest.hcl"]
 
 
-@pytest.mark.variant
 def test_the_tables_of_a_mirror_must_go_first(repository):
     write({".kl.toml": '[[root]]\ndirectory = "app"\nname = "prod"\n'})
     assert "has tables for it without addresses" in repository.switch(".", "-dry-run")["app"]

@@ -28,7 +28,7 @@ def gone(mirror):
     return mirror.backend("gone")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_missing_state_is_named_and_deleted_on_request(mirror, gone):
     assert f"{gone.name} has left the source" in mirror.update().err
     assert "would be deleted" in mirror.update("-delete-missing", "-dry-run").err

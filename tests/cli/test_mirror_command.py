@@ -50,7 +50,7 @@ def deny(monkeypatch, is_denied):
     monkeypatch.setattr(BaseClient, "_make_api_call", checked)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_clutter_is_named_once_and_fails_no_run(mirror):
     queue = instance({"id": "q", "arn": "arn:aws:sqs:eu-west-1:111122223333:q"})
     document = state(1, resource("q", queue, type="aws_sqs_queue"))

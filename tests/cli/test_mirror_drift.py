@@ -72,7 +72,7 @@ def app(mirror):
     return App(mirror)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("found", "kind"),
     [({"a": 2}, "changed"), pytest.param({}, "deleted", marks=pytest.mark.variant)],

@@ -26,7 +26,7 @@ def attributes(mirror, name):
     return json.dumps(mirror.backend(name).rows(query))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_what_terraform_wrote_is_mirrored_with_its_date(mirror, gitlab):
     backend = block("http", address=gitlab.address("example.test"), username="a", password=TOKEN)
     write({"main.tf": backend + 'resource "terraform_data" "zone" {}'})

@@ -128,7 +128,7 @@ def test_a_sanitized_state_is_not_imported(mirror, hcp):
     assert mirror.names() == ["other"]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_forbidden_state_is_a_finding_and_stays(mirror, hcp):
     hcp.add("open", *history(1))
     hcp.add("secret", *history(1), may_read=False)
@@ -304,7 +304,7 @@ def test_an_invalid_location_is_explained(mirror, location):
     assert "hunter2" not in error
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_sources_of_a_token_have_terraforms_order(tmp_path):
     def token(**variables):
         return find_token("my-tfe.example", variables, tmp_path)

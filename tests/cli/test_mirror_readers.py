@@ -39,7 +39,7 @@ def reads_of(backend):
     return backend.rows(query)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_linked_reader_counts(mirror):
     net, web = mirror.backend("net"), mirror.backend("web")
     assert reads_of(web) == [(net.name, True)]

@@ -56,7 +56,7 @@ def assert_superseded(mirror, reason):
     assert mirror.backend("app").versions() == versions
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_newer_source_supersedes_the_refresh(mirror):
     mirror.save("app.tfstate", FIRST)
     mirror.run("source")

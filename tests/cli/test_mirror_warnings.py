@@ -8,6 +8,8 @@ from tests.support.clouds.buckets import Bucket, use_cloud
 from tests.support.states.documents import resource, state
 from tests.support.states.mirroring import Mirror
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture
 def mirror(kl, service):
@@ -37,7 +39,6 @@ def test_the_runs_of_a_mirrored_state_are_unknown(mirror):
     assert warnings_of(mirror, "other", "select from apply_runs where") == ""
 
 
-@pytest.mark.variant
 def test_current_objects_name_a_state_that_has_left_or_stopped(mirror):
     objects = "select count(*) from inventory where"
     mirror.save("kept.tfstate", state(1, resource("a")))

@@ -5,6 +5,8 @@ import pytest
 from tests.support.servers.service import running_server
 from tests.support.states.documents import output, resource, state
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture(scope="module")
 def server(cluster):

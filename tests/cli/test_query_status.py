@@ -15,6 +15,8 @@ from tests.support.servers.verdicts import (
     add_states,
 )
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture(scope="module")
 def server(cluster):
@@ -46,7 +48,6 @@ def test_the_rows_and_the_warning_come_with_the_failure(server, capfdbinary, for
     assert "ami is masked in 1 object" in allowed.err
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("sql", WRONG)
 def test_a_result_that_may_be_wrong_fails(query, sql):
     done = query(sql, "-json")
@@ -55,7 +56,6 @@ def test_a_result_that_may_be_wrong_fails(query, sql):
     assert b'"incomplete": true' in done.out
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("sql", WARNED)
 def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
     done = query(sql, "-json")
@@ -64,14 +64,12 @@ def test_a_gap_that_the_result_shows_is_only_a_warning(query, sql):
     assert b'"incomplete":' not in done.out
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("sql", RIGHT)
 def test_a_query_that_meets_no_gap_passes(query, sql):
     done = query(sql)
     assert (done.exit_code, done.err) == (0, "")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(("column", "status"), [("to_port", 0), ("toport", 1)])
 def test_the_columns_of_a_recordset_are_checked(query, column, status):
     rules = f"jsonb_to_recordset(properties -> 'ingress') as rule ({column} int)"
@@ -79,7 +77,6 @@ def test_the_columns_of_a_recordset_are_checked(query, column, status):
     assert done.exit_code == status
 
 
-@pytest.mark.variant
 def test_a_mistyped_output_gets_the_nearest_name(query):
     done = query(f"select value {OUTPUTS} and name = 'zones'")
     assert "no output of shop has the name zones; the nearest name is zone" in done.err

@@ -13,6 +13,8 @@ from tests.support.servers.clusters import Cluster, Database
 from tests.support.servers.writing import put
 from tests.support.states.documents import ENCRYPTED, instance
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.fixture
 def database(newest_cluster: Cluster) -> Iterator[Database]:

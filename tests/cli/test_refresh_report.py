@@ -10,6 +10,8 @@ from tests.support.servers.service import running_server
 from tests.support.servers.writing import put
 from tests.support.states.documents import encoded, instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 COUNTERS = ("resources_checked", "resources_changed", "resources_failed", "resources_superseded")
 
 
@@ -45,7 +47,6 @@ def test_drift_addresses_and_counters(here, stub):
         assert [row["state"] for row in found] == [stub.name] * 2
 
 
-@pytest.mark.variant
 def test_json_fields(here, stub):
     changed = {"new_state_json": thing("a", size=2)} | error("slow", "WARNING")
     # The drifted object is read twice.
@@ -59,7 +60,6 @@ def test_json_fields(here, stub):
     assert found["warnings"][0]["diagnostic"]["summary"] == "slow"
 
 
-@pytest.mark.variant
 def test_a_pushed_refresh_is_drift(here, stub):
     assert here("drift", stub.name).code == "state_not_found"
     stub.put(resource("a"))

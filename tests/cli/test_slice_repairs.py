@@ -7,6 +7,8 @@ import pytest
 from tests.support.states.documents import lock_info, output, state
 from tests.support.states.sliced_state import SLICES, SlicedState, new_resource
 
+pytestmark = pytest.mark.variant
+
 VPN, DB, NEW = (f"terraform_data.{name}" for name in ("vpn", "db", "new"))
 
 
@@ -41,7 +43,6 @@ def test_a_rename_keeps_the_slice_that_it_addresses(teams, run):
     assert teams.owner(NEW) == "net"
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("destination", "owner"),
     [
@@ -60,7 +61,6 @@ def test_an_occupied_destination_decides(teams, run, destination, owner):
     assert teams.owner(DB) == "rest"
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("repair", ["-undo v4", "-to v3"])
 def test_restored_objects_and_outputs_return_to_their_slice(teams, run, repair):
     teams.apply("net", destroyed="vpn", outputs={})
@@ -69,7 +69,6 @@ def test_restored_objects_and_outputs_return_to_their_slice(teams, run, repair):
     assert list(teams.read("net")["outputs"]) == ["vpn"]
 
 
-@pytest.mark.variant
 def test_a_move_back_from_another_state_returns_to_the_slice(teams, run):
     other = f"{teams.name}-other"
     assert "leave the slice net" in run("net", f"state mv {VPN} {VPN} -to-state {other} -create")
@@ -78,7 +77,6 @@ def test_a_move_back_from_another_state_returns_to_the_slice(teams, run):
     assert teams.owner(VPN) == "net"
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("heir", ["app", "rest"])
 def test_a_handover_by_removal_and_import_outlasts_a_rollback(teams, run, heir):
     (vpn,) = (block for block in teams.read("net")["resources"] if block["name"] == "vpn")
@@ -89,7 +87,6 @@ def test_a_handover_by_removal_and_import_outlasts_a_rollback(teams, run, heir):
     assert teams.owner(VPN) == heir
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     "line",
     [
@@ -105,7 +102,6 @@ def test_a_repair_warns_of_another_teams_object(run, tmp_path, line):
     assert "the slice" not in run("rest", line)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("locked", ["net", "rest"])
 def test_no_block_joins_a_slice_during_an_apply(teams, run, locked):
     run("net", f"state rm {VPN}")
@@ -131,7 +127,6 @@ def test_a_slice_is_extended_in_place(teams, run):
     assert events == [("create_slice",), ("extend_slice",), ("delete_slice",)]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
@@ -145,13 +140,11 @@ def test_an_extension_is_checked(run, arguments, message):
     assert message in run("", f"slice add -name {arguments}", 1)
 
 
-@pytest.mark.variant
 def test_a_push_to_a_slice_names_a_block_that_leaves_it(teams, run, tmp_path):
     (tmp_path / "old").write_text(json.dumps(teams.read("net") | {"serial": 9, "resources": []}))
     assert VPN in run("net", "state push old")
 
 
-@pytest.mark.variant
 def test_a_rollback_names_the_slice_to_which_an_object_had_returned(teams, run):
     run("", f"state mv {VPN} {NEW}")
     run("", f"state rm {NEW}")
@@ -160,7 +153,6 @@ def test_a_rollback_names_the_slice_to_which_an_object_had_returned(teams, run):
     assert "from the slice net to the slice rest" in run("", "rollback -to v4")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("line", ["slice delete net", f"slice create -name db {DB}"])
 def test_rest_keeps_its_addresses_during_an_apply(teams, run, line):
     rest, lock = teams.backend.slice("rest"), lock_info("running", Who="bob@laptop")
@@ -181,7 +173,6 @@ def test_rest_keeps_its_addresses_during_an_apply(teams, run, line):
     assert teams.read("rest")["serial"] > document["serial"]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("accident", [f"rm {VPN}", f"mv {VPN} {NEW}"])
 def test_a_push_of_the_whole_state_names_a_new_owner(teams, run, accident):
     run("", "state pull -o backup")
@@ -193,7 +184,6 @@ def test_a_push_of_the_whole_state_names_a_new_owner(teams, run, accident):
     assert teams.owner(VPN) == "net"
 
 
-@pytest.mark.variant
 def test_a_pushed_rename_names_the_new_owner(teams, run, tmp_path):
     document = teams.backend.get().json()
     (vpn,) = (block for block in document["resources"] if block["name"] == "vpn")
@@ -203,7 +193,6 @@ def test_a_pushed_rename_names_the_new_owner(teams, run, tmp_path):
     assert pushed["changed_owners"] == [{"address": NEW, "former_slice": "net", "slice": "rest"}]
 
 
-@pytest.mark.variant
 def test_undoing_changes_that_recorded_no_slice(kl, backend, monkeypatch):
     backend.post(state(1, new_resource("vpn"), new_resource("db")))
     monkeypatch.setenv("KL_STATE_URL", backend.address)
@@ -216,14 +205,12 @@ def test_undoing_changes_that_recorded_no_slice(kl, backend, monkeypatch):
     assert b"kl slice add" in kl("rollback", "-undo", "v3").out
 
 
-@pytest.mark.variant
 def test_a_move_back_says_that_it_hands_nothing_over(teams, run):
     run("net", f"state mv {VPN} {NEW}")
     assert f"stay in the slice net: {VPN}" in run("", f"state mv {NEW} {VPN}")
     assert teams.owner(VPN) == "net"
 
 
-@pytest.mark.variant
 def test_a_handover_names_every_object(teams, run):
     teams.apply("net", *(new_resource(f"r{number}", "module.net") for number in range(12)))
     moved = json.loads(run("", "state mv module.net module.core -json"))
@@ -231,7 +218,6 @@ def test_a_handover_names_every_object(teams, run):
     assert warning.count("module.core.") == 13
 
 
-@pytest.mark.variant
 def test_the_advice_for_an_undo_warns_of_other_slices(teams, run):
     run("", f"state rm {VPN} {DB}")
     teams.apply("net", new_resource("vpn"))

@@ -71,7 +71,7 @@ def editor(tmp_path, monkeypatch):
     return lambda *lines: Path("editor.sh").write_text("\n".join(lines))
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_patch_is_shown_stored_and_undone(at, app):
     before, patch = stored(app), {"key": "new-secret", "size": None, "tags": {"b": "y"}}
     diff = [
@@ -173,7 +173,7 @@ def test_the_editor_has_a_private_file_and_no_lock(at, app, editor):
     assert list(Path("temporary").iterdir()) == []
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_edit_of_a_changed_object_is_kept_as_a_patch(at, app, editor):
     editor(uploading(app, document(2, id="theirs")), GROW)
     done = edit(at, app)
@@ -236,7 +236,7 @@ def test_only_a_lock_on_the_instance_blocks_an_edit(at, app):
     assert app.rows("select actor from kl.apply_runs where state_name = %(name)s") == [("bob",)]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_it_follows_the_protocol(kl, app):
     with running_gateway(app.server.url) as gateway:
         assert edit(kl, app, "-state-url", gateway.url, patch={"size": 2}).exit_code == 0

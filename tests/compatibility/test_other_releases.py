@@ -65,7 +65,7 @@ def test_kl_refuses_an_earlier_server(earlier, earlier_database, root):
     assert "app" not in names
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_kl_refuses_an_earlier_database(earlier_database, kl, monkeypatch):
     monkeypatch.setenv("KL_DATABASE_URL", earlier_database.conninfo())
     for words in ("list", "state pull prod", "delete prod -yes"):

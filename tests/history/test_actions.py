@@ -6,6 +6,8 @@ from tests.support.states.documents import instance, resource
 from tests.support.states.histories import AWS, History, day, queue, queues
 from tests.support.states.readers import marks
 
+pytestmark = pytest.mark.variant
+
 MASK = "(sensitive value)"
 _OLD, _NEW = instance({"id": "1"}), instance({"id": "2"})
 _DEPOSED = _OLD | {"deposed": "00c0ffee"}
@@ -28,7 +30,6 @@ def test_one_apply_with_every_action(history):
     assert history.select("name", "inventory", "changed_at < %(time)s", time=between) == []
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     "saves",
     [
@@ -46,7 +47,6 @@ def test_a_replacement_in_several_saves_counts_once(history, saves):
     assert history.actions("previous_resource_id, changes") == [("1", [difference])]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("kind", "name", "text"),
     [
@@ -65,7 +65,6 @@ def test_correcting_a_scrubbed_value_replaces_nothing(history, kind, name, text)
     assert history.actions("action") == [("updated",)]
 
 
-@pytest.mark.variant
 def test_an_indexed_removal_becomes_half_of_a_replacement(history):
     history.import_version(1, day(1), [queue("a", "1")])
     history.import_version(2, day(2), [])
@@ -74,7 +73,6 @@ def test_an_indexed_removal_becomes_half_of_a_replacement(history):
     assert history.actions() == [("replaced", "2")]
 
 
-@pytest.mark.variant
 def test_a_later_apply_creates_another_object_of_the_same_name(history):
     history.apply([queue("a", "jobs")])
     gone = history.apply([])
@@ -83,7 +81,6 @@ def test_a_later_apply_creates_another_object_of_the_same_name(history):
     assert history.select("first_seen_at > %(time)s", "inventory", time=gone) == [(True,)]
 
 
-@pytest.mark.variant
 def test_an_object_that_is_forgotten_and_imported_is_not_replaced(history):
     server = _one("aws_instance", {"id": "i-0123456789abcdef0"})
     for serial, resources in enumerate((server, [], server)):
@@ -92,7 +89,6 @@ def test_an_object_that_is_forgotten_and_imported_is_not_replaced(history):
     assert history.select("first_seen_at", "inventory") == [(day(0),)]
 
 
-@pytest.mark.variant
 def test_a_move_shows_the_edit_of_the_same_version(history):
     history.apply([queue("a", "1", size=1)])
     history.apply([queue("b", "1", size=2)])
@@ -191,7 +187,6 @@ def test_an_id_alone_would_mislead(history, situation):
     assert [action for action, _ in history.actions()] == expected
 
 
-@pytest.mark.variant
 def test_first_seen_survives_operations_and_a_prune(history):
     server, other = history.server, History(history.server.backend())
     history.apply([queue("a", "1")])

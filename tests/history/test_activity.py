@@ -11,6 +11,8 @@ from tests.support.servers.service import running_server
 from tests.support.states.activity import apply, refresh, save, set_time
 from tests.support.states.documents import ENCRYPTED, instance, lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 COUNTS = ("added", "changed", "removed", "changed_outputs")
 SHARED = ("version_no", "created_at", "source", "person", "token_name", "run_id", *COUNTS)
 
@@ -89,7 +91,6 @@ def test_a_row_has_the_first_addresses_of_its_change(each_service):
     ]
 
 
-@pytest.mark.variant
 def test_parallel_runs_count_only_their_own_objects(service, backend):
     save(backend, "a", "b")
     left, right = backend.slice("l", "terraform_data.a"), backend.slice("r", "terraform_data.b")
@@ -107,7 +108,6 @@ def test_parallel_runs_count_only_their_own_objects(service, backend):
     ]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("prefix", ["", "team/"])
 def test_pages_have_each_row_once_even_if_the_times_are_equal(service, prefix):
     for name in ("team/a", "team/b", "team_c"):
@@ -123,7 +123,6 @@ def test_pages_have_each_row_once_even_if_the_times_are_equal(service, prefix):
     assert in_pages(service, prefix=prefix, until="2026-07-01T14:00+02") == []
 
 
-@pytest.mark.variant
 def test_a_running_apply_keeps_its_place_between_pages(service, backend):
     backend.lock(lock_info("slow")).raise_for_status()
     save(backend, "a", lock_id="slow")
@@ -135,7 +134,6 @@ def test_a_running_apply_keeps_its_place_between_pages(service, backend):
     assert listed(service, "version_no", "added", prefix=backend.name, limit=1) == [(2, 2)]
 
 
-@pytest.mark.variant
 def test_deleted_pruned_and_encrypted_states_keep_their_rows(service):
     reused, pruned = service.backend("reused"), service.backend("pruned")
     save(reused, "a", "b")
@@ -163,7 +161,6 @@ def test_deleted_pruned_and_encrypted_states_keep_their_rows(service):
     assert listed(service, "state_deleted_at", prefix="reused") == [(None,)]
 
 
-@pytest.mark.variant
 def test_an_author_of_any_length_can_write_and_be_found(service, backend):
     author = secrets.token_hex(4000)
     apply(backend, author, "a")

@@ -6,7 +6,8 @@ from tests.support.servers.guarded import Guarded
 from tests.support.servers.service import running_server
 from tests.support.states.histories import AuthoredHistory, queue
 
-variant = pytest.mark.variant
+pytestmark = pytest.mark.variant
+
 A, B = "aws_sqs_queue.a", "aws_sqs_queue.b"
 
 
@@ -52,7 +53,6 @@ def test_the_earlier_history_and_authors_come_along(each_service):
     ]
 
 
-@variant
 def test_a_move_back_and_forth(service):
     source, target = split(service)
     move(target, B, source, A)
@@ -65,7 +65,6 @@ def test_a_move_back_and_forth(service):
     assert target.authors(B) == {"delay": "ann", "id": "ann", "size": "alice"}
 
 
-@variant
 def test_a_new_state_with_the_old_name_lends_no_history(service):
     source, target = split(service)
     source.delete()
@@ -75,7 +74,6 @@ def test_a_new_state_with_the_old_name_lends_no_history(service):
     assert set(target.authors(B).values()) == {None}
 
 
-@variant
 def test_a_hidden_state_lends_no_history(newest_cluster):
     with newest_cluster.clone() as database, running_server(database, KL_AUTH="database") as server:
         guarded = Guarded(server)

@@ -1,8 +1,12 @@
 """In the column properties, an unset argument is null."""
 
+import pytest
+
 from tests.support.states.documents import instance
 from tests.support.states.histories import queues
 from tests.support.states.readers import marks
+
+pytestmark = pytest.mark.variant
 
 # The strings and keys that look like an empty string in the text of a JSON value.
 _TRICKY = {"": "x", ' ""': '[""', "json": '{"a": "", "b": [""]}', "quote": ' "', "slash": " \\"}

@@ -11,6 +11,8 @@ from tests.support.states.histories import AWS, day, queue, queues
 from tests.support.states.readers import marks
 from tests.support.states.refreshed_histories import RefreshedHistory
 
+pytestmark = pytest.mark.variant
+
 MASK = "(sensitive value)"
 _STATE_IDS = "array(select id from kl_internal.states where name = %(name)s)"
 _INDEX = f"""
@@ -83,7 +85,6 @@ def test_a_prune_takes_along_the_diff_of_a_replacement_in_two_saves(history):
     assert problems(history) == []
 
 
-@pytest.mark.variant
 def test_a_purge_leaves_no_copy(history):
     write_notes(history, "treetop", "hilltop")
     history.delete()
@@ -108,7 +109,7 @@ def shown_before_the_fill(history, write):
         root.execute("select pg_advisory_unlock_all()")
 
 
-@pytest.mark.parametrize("name", ["a", pytest.param("moved", marks=pytest.mark.variant)])
+@pytest.mark.parametrize("name", ["a", "moved"])
 def test_a_late_mark_hides_the_stored_past(history, name):
     write_notes(history, "treetop", "hilltop", "rooftop")
     assert "treetop" in index(history)
@@ -119,7 +120,6 @@ def test_a_late_mark_hides_the_stored_past(history, name):
     assert problems(history) == []
 
 
-@pytest.mark.variant
 def test_a_late_mark_hides_the_diff_of_an_import_that_confirms_a_refresh(each_service):
     history = RefreshedHistory(each_service, "confirmed")
     history.import_version(1, day(1), [queue("a", "1", note="treetop")])
@@ -133,7 +133,6 @@ def test_a_late_mark_hides_the_diff_of_an_import_that_confirms_a_refresh(each_se
     assert "top" not in index(history)
 
 
-@pytest.mark.variant
 def test_a_new_schema_masks_and_compares_again(history):
     history.apply([queue("a", "1", note="treetop", zones=["x", "y"])])
     history.apply([queue("a", "1", note="hilltop", zones=["y", "x"])])

@@ -18,7 +18,7 @@ def _gaps(history, moment):
     return history.select("cause", "inventory_gaps(%(moment)s)", moment=moment)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_only_a_query_about_an_earlier_time_names_the_state(history):
     history.import_version(58, day(10), [queue("a", "1")])
     assert _gaps(history, day(9)) == [("unknown history",)]
@@ -56,7 +56,7 @@ def _ages(history, relation="inventory"):
     return history.select("name, age_known", relation)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_objects_of_the_oldest_version_were_found(history):
     old = [queue(name, name) for name in ("edited", "moved", "replaced")]
     history.import_version(58, day(1), old)

@@ -50,7 +50,7 @@ def test_what_differs(history, situation):
     assert history.select("changed_at > first_seen_at", "inventory") == [(is_edit,)]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_an_upgrade_keeps_the_time_of_the_last_edit_and_shows_its_changes(history):
     history.import_version(1, day(1), [queue("a", "1", days=7)])
     history.import_version(2, day(2), [queue("a", "1", days=14)])
@@ -96,7 +96,7 @@ def _updates(history):
     return history.select("version_no, type", "resource_changes", "action = 'updated'")
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_collection_that_follows_its_owners_is_not_updated(history):
     history.apply([_group(), _rule(80)])
     history.apply([_group(80), _rule(80), _rule(443)])

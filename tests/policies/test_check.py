@@ -116,7 +116,7 @@ def test_an_ignored_policy_may_fail(check):
     assert check({"app": ADD_JOBS}, "-ignore-policy=draft", policy="select 1").exit_code == 0
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_title_and_the_last_line_count_unchecked_values(check):
     unknown = change("queue.a", "create", None, {}, after_unknown={"name": True})
     masked = change("queue.b", "create", None, "jobs", after_sensitive={"name": True})

@@ -9,7 +9,8 @@ from tests.support.servers.guarded import Guarded
 from tests.support.states.documents import encoded, lock_info, resource
 from tests.support.states.policies import TAKEN, queues, stored
 
-variant = pytest.mark.variant
+pytestmark = pytest.mark.variant
+
 APPLY = "OperationTypeApply"
 
 
@@ -93,7 +94,6 @@ def test_a_refused_terraform_that_retries_does_not_get_the_lock_of_a_run(shop):
     assert [each["lock"]["ID"] for each in events(shop, "refuse_apply")] == ["plain"]
 
 
-@variant
 def test_a_policy_that_is_enforced_after_the_check_refuses_the_run(shop):
     apply = Apply(shop)
     apply.admit(passed=["names"]).raise_for_status()
@@ -101,7 +101,7 @@ def test_a_policy_that_is_enforced_after_the_check_refuses_the_run(shop):
         assert apply.lock(apply.id) == 423
 
 
-@pytest.mark.parametrize("permission", ["policy:override", pytest.param("admin", marks=variant)])
+@pytest.mark.parametrize("permission", ["policy:override", "admin"])
 def test_an_override_needs_its_permission(shop, permission):
     engineer, approved = Apply(shop), Apply(shop, permission)
     refusal = engineer.admit(ignored=["names"])
@@ -118,7 +118,6 @@ def test_an_override_needs_its_permission(shop, permission):
     ]
 
 
-@variant
 def test_a_token_for_a_slice_can_override_in_that_slice(shop):
     shop.slice("net", "module.net")
     guarded, run = Guarded(shop.server), {"state": shop.name, "apply_id": str(uuid.uuid4())}
@@ -151,7 +150,6 @@ def test_a_state_without_a_lock_is_stored_and_marked(shop):
     assert page(shop.server, f"/ui/activity?prefix={shop.name}").count("bypassed policies") == 1
 
 
-@variant
 def test_a_stopped_run_is_one_refusal_by_the_enforced_policies(shop):
     for invocation, policies in (("a", ["mandatory"]), *[("b", ["mandatory", "names"])] * 2):
         result = {"result": "stopped", "reason": "no", "info": {"invocation": invocation}}
@@ -162,7 +160,6 @@ def test_a_stopped_run_is_one_refusal_by_the_enforced_policies(shop):
     assert (event["kind"], event["author"], event["policies"]) == ("refuse_apply", "ann", ["names"])
 
 
-@variant
 @pytest.mark.parametrize(
     ("operation", "expected"),
     [
@@ -191,13 +188,11 @@ def test_a_replacement_with_an_equal_object_is_not_marked(shop):
     assert events(shop, "bypass_policy") == []
 
 
-@variant
 def test_a_commit_of_the_protocol_is_marked(shop):
     engine.begin(shop, "terraform_data.web").commit(engine.delta(resource("web")))
     assert bypassed(shop) == ["names"]
 
 
-@variant
 def test_repairs_by_kl_are_not_marked(shop, kl, sign_in):
     sign_in("state:read", "state:write")
     for line in ("state mv queue.a queue.b", "state rm queue.b", "rollback -to=v1"):
@@ -218,7 +213,6 @@ def test_a_push_by_kl_is_marked_unless_it_creates_the_state(shop, kl, sign_in, t
     assert events(new, "bypass_policy") == []
 
 
-@variant
 def test_a_migration_by_kl_is_not_marked(shop, kl, sign_in, tmp_path):
     sign_in("state:read", "state:write")
     (tmp_path / "old").mkdir()
@@ -231,7 +225,6 @@ def test_a_migration_by_kl_is_not_marked(shop, kl, sign_in, tmp_path):
     assert events(imported, "bypass_policy") == []
 
 
-@variant
 def test_an_apply_that_locked_before_the_policy_still_saves(server):
     backend = server.backend()
     backend.lock(lock_info("early", APPLY)).raise_for_status()
@@ -240,12 +233,10 @@ def test_an_apply_that_locked_before_the_policy_still_saves(server):
     assert events(backend, "bypass_policy") == []
 
 
-@variant
 def test_kl_recover_can_lock_to_save_an_unchecked_apply(shop):
     assert shop.lock(lock_info("recover", APPLY) | {"Info": "kl recover"}).is_success
 
 
-@variant
 def test_another_environment_is_not_affected(server):
     name = f"lab-{uuid.uuid4()}"
     server.call("create_environment", workspace="default", name=name)

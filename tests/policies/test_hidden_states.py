@@ -7,6 +7,8 @@ import pytest
 from tests.support.states.documents import ENCRYPTED, resource, state, without_schema
 from tests.support.states.policies import TAKEN, change, plan
 
+pytestmark = pytest.mark.variant
+
 HIDDEN = "queries cannot fully see old (no schema, 1 object of acme_widget)"
 
 
@@ -22,7 +24,6 @@ def test_a_new_policy_gets_a_line_for_each_cause(server, kld):
     assert HIDDEN in hidden
 
 
-@pytest.mark.variant
 def test_a_policy_of_plans_alone_gets_none(server, kld):
     server.backend("old").post(without_schema("a"))
     statement = "select state_name, address, 'no' as message from planned_changes"
@@ -40,7 +41,6 @@ def test_kl_query_warns_on_standard_error_and_in_json(server, kl):
         assert done.exit_code == 0
 
 
-@pytest.mark.variant
 def test_a_search_names_them(server, kl):
     assert "incomplete" not in kl("find", "xyzzy").err
     server.backend("old").post(without_schema("a"))
@@ -50,7 +50,6 @@ def test_a_search_names_them(server, kl):
     assert HIDDEN in matched.err
 
 
-@pytest.mark.variant
 def test_a_masked_id_is_not_a_different_one(server, check):
     server.backend("old").post(without_schema("a"))
     own = plan(change("acme_widget.a", "no-op", {"id": "a"}, {"id": "a"}))
@@ -59,7 +58,6 @@ def test_a_masked_id_is_not_a_different_one(server, check):
     assert "shows none of its plan's IDs" in check({"old": other}).lines[0]
 
 
-@pytest.mark.variant
 def test_an_audit_names_a_state_that_the_mirror_left_out(server, kl, sign_in, check, tmp_path):
     sign_in("state:read", "state:view", "state:write")
     (tmp_path / "bucket").mkdir()

@@ -7,6 +7,8 @@ from tests.support.states.documents import state
 from tests.support.states.old_states import block
 from tests.support.states.policies import stored
 
+pytestmark = pytest.mark.variant
+
 SHIPPED = sorted((tree.directory() / "policies").glob("*.sql"))
 POLICY = "select state_name, address, 'a' as message from planned_resources where {}"
 TYPO = POLICY.format("properties ->> 'publicly_accesible' = 'true'")
@@ -27,7 +29,6 @@ def test_a_tried_policy_gets_the_warning_and_keeps_its_exit_status(check):
     assert done.exit_code == 0
 
 
-@pytest.mark.variant
 def test_a_correct_policy_gets_none(check):
     assert b"warning" not in check({}, policy=TYPO.replace("accesible", "accessible")).out
 
@@ -47,7 +48,6 @@ def test_a_near_miss_is_not_stored(kld, condition, meant):
     assert "private" not in kld("policy", "list")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("condition", ["'destroy' = any (actions)", "actions && '{destroy}'"])
 def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
     policy = f"select state_name, address, 'no' as message from planned_changes where {condition}"
@@ -55,7 +55,6 @@ def test_a_policy_with_an_action_that_no_plan_has_is_not_stored(kld, condition):
     assert "the policy was not stored: the column actions is never 'destroy'" in refusal
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("view", ["planned_resources", "planned_changes"])
 def test_a_policy_with_a_short_name_for_a_provider_is_not_stored(kld, view):
     policy = f"select state_name, address, 'no' as message from {view} where provider = 'aws'"
@@ -80,14 +79,12 @@ def test_a_name_without_a_near_one_is_not_stored(kld, condition, problem):
     assert "rules" not in kld("policy", "list")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("pattern", ["aws_sqs_%", "corp\\_%"])
 def test_a_pattern_of_a_schema_or_an_object_is_stored(kld, pattern):
     policy = POLICY.format(f"type like '{pattern}'")
     assert "has the type" not in kld("policy", "add", "pattern", "-", sql=policy)
 
 
-@pytest.mark.variant
 def test_one_type_with_an_attribute_does_not_excuse_another(kld):
     policy = POLICY.format("type in ({}) and properties ->> 'storage_encrypted' = 'false'")
     add = ("policy", "add", "encrypted", "-")
@@ -97,7 +94,6 @@ def test_one_type_with_an_attribute_does_not_excuse_another(kld):
     assert kld(*add, sql=policy.format("'aws_db_instance'")).startswith("Added")
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("name", "outcome"), [("engine", "Added"), ("is_public", "has the attribute is_public")]
 )
@@ -107,7 +103,6 @@ def test_a_changed_attribute_must_exist(kld, name, outcome):
     assert outcome in kld("policy", "add", "fixed", "-", sql=policy)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("file", SHIPPED, ids=lambda file: file.stem)
 def test_a_shipped_policy_is_stored_before_its_first_object(kld, file):
     assert kld("policy", "add", "shipped", str(file)).startswith("Added")
@@ -126,7 +121,6 @@ def test_a_token_learns_no_name_from_other_states(server, check, sign_in):
     assert b"corp_widget" not in printed
 
 
-@pytest.mark.variant
 def test_a_type_as_a_table_gets_the_view_of_policies(check):
     done = check({}, policy="select * from aws_db_instance")
     assert b"from planned_resources where type = 'aws_db_instance'" in done.out

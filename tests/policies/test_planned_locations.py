@@ -41,7 +41,7 @@ def new_topic(**attributes):
     ("existing", "alias", "expected"),
     [
         pytest.param(
-            stored("aws_sqs_queue", QUEUE), "", f"{ACCOUNT}/eu-west-1", marks=pytest.mark.quick
+            stored("aws_sqs_queue", QUEUE), "", f"{ACCOUNT}/eu-west-1", marks=pytest.mark.variant
         ),
         (stored("aws_sqs_queue", QUEUE), "other", "/"),
         (stored("aws_sqs_queue", QUEUE, "data"), "", "/"),

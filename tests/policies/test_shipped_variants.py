@@ -55,7 +55,7 @@ def test_default_vpcs_may_overlap_only_each_other(server, found):
 @pytest.mark.parametrize(
     ("edit", "sensitive", "is_reported"),
     [
-        pytest.param({"cidr_ipv4": "0.0.0.0/0"}, "cidr_ipv4", True, marks=pytest.mark.quick),
+        pytest.param({"cidr_ipv4": "0.0.0.0/0"}, "cidr_ipv4", True, marks=pytest.mark.variant),
         ({"to_port": 23}, "cidr_ipv4", True),
         ({"description": "office"}, "cidr_ipv4", False),
         ({"from_port": 443, "to_port": 443}, "cidr_ipv4", False),
@@ -81,7 +81,7 @@ def test_the_rules_of_an_existing_group_become_unknown(found):
 @pytest.mark.parametrize(
     ("provider", "stored_defaults", "missing"),
     [
-        pytest.param(None, None, ["environment", "owner"], marks=pytest.mark.quick),
+        pytest.param(None, None, ["environment", "owner"], marks=pytest.mark.variant),
         ({"default_tags": [{"tags": {"constant_value": {"owner": "a"}}}]}, None, ["environment"]),
         (COMPUTED_DEFAULTS, {"owner": "a"}, ["environment"]),
         (COMPUTED_DEFAULTS, {"owner": "a", "environment": "b"}, []),

@@ -8,6 +8,8 @@ import pytest
 from tests.support.states.documents import encoded, instance, resource, state
 from tests.support.states.policies import change, plan
 
+pytestmark = pytest.mark.variant
+
 
 def with_queue(identifier):
     return state(1, resource("a", instance({"id": identifier}), type="queue"))
@@ -23,7 +25,6 @@ def test_the_plan_of_another_workspace_is_refused(server, check):
     assert "other shows none of its plan's IDs" in check({"other": destroying}).lines[0]
 
 
-@pytest.mark.variant
 def test_a_constant_id_neither_confirms_a_state_nor_contradicts_it(server, check):
     password = resource("p", instance({"id": "none"}), type="random_password")
     server.backend("app").post(state(1, password))
@@ -33,7 +34,6 @@ def test_a_constant_id_neither_confirms_a_state_nor_contradicts_it(server, check
     assert "app shows none of its plan's IDs" in check({"app": foreign}).lines[0]
 
 
-@pytest.mark.variant
 def test_an_imported_password_is_not_the_one_that_another_plan_destroys(server, check):
     none = {"id": "none"}
     server.backend("app").post(state(1, resource("p", instance(none), type="random_password")))
@@ -42,7 +42,6 @@ def test_an_imported_password_is_not_the_one_that_another_plan_destroys(server, 
     assert check({"app": destroying, "new": importing}).exit_code == 0
 
 
-@pytest.mark.variant
 def test_a_location_before_its_first_apply_is_a_new_state(kl, sign_in, check):
     sign_in("state:read", "state:write")
     Path("old").mkdir()
@@ -54,7 +53,6 @@ def test_a_location_before_its_first_apply_is_a_new_state(kl, sign_in, check):
     assert check({"s3://another/new.tfstate": creating}).code == "state_not_found"
 
 
-@pytest.mark.variant
 def test_an_outdated_state_is_named(server, check):
     server.backend("app").post(with_queue("a"))
     kept = (change(f"queue.{name}", "no-op", {"id": name}, {"id": name}) for name in "ab")
@@ -76,7 +74,6 @@ def test_an_object_that_another_plan_imports_must_not_be_destroyed(server, check
     assert "the state new imports: queue.a (as queue.b)" in done.out.decode()
 
 
-@pytest.mark.variant
 def test_a_destroy_plan_with_a_pending_move_finds_the_stored_object(server, check):
     for name in ("app", "other"):
         server.backend(name).post(with_queue(QUEUE_ID))
@@ -85,7 +82,6 @@ def test_a_destroy_plan_with_a_pending_move_finds_the_stored_object(server, chec
     assert "the state other also manages: queue.a" in done.out.decode()
 
 
-@pytest.mark.variant
 def test_a_new_workspace_in_a_bucket_is_named_after_its_siblings(server, check):
     origin = {"location": "s3://b/env:/prod/live/app.tfstate", "revision": "1", "after": None}
     origin |= {"written_at": "2020-01-01T00:00:00Z", "is_latest": True}

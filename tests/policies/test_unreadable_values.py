@@ -43,7 +43,7 @@ def effects(server, check):
     return effects
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize(
     ("changed", "problem", "way_on"),
     [(SENSITIVE, "sensitive", "nonsensitive()"), (UNKNOWN, "unknown", "root module")],
@@ -199,7 +199,7 @@ def test_the_column_tags(effects, marks):
     assert effects(f"{policy} and tags_status = 'known'", plan(new)) == {"tags": True}
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize("secret", [TOKEN, "correct-horse"])
 @pytest.mark.parametrize(
     "message", ["script", "upper(split_part(script, '=', 2))", "script::integer"]

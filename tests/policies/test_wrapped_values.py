@@ -7,6 +7,8 @@ from tests.support.states.documents import state
 from tests.support.states.old_states import block
 from tests.support.states.policies import change, plan
 
+pytestmark = pytest.mark.variant
+
 POLICY = "select state_name, address, 'forbidden' as message from planned_resources where {}"
 MISSING = POLICY.format("properties -> 'manifest' -> 'roleRef' ->> 'name' = 'cluster-admin'")
 RIGHT_PATH = "properties #>> '{manifest,value,roleRef,name}'"
@@ -41,7 +43,6 @@ def test_a_stored_policy_gets_the_warning_from_the_plan_alone(kld, check):
     assert done.exit_code == 0
 
 
-@pytest.mark.variant
 def test_the_path_of_the_warning_finds_the_violation(check):
     assert WARNING in check({"new": PLAN}, policy=MISSING).out.decode()
     done = check({"new": PLAN}, policy=POLICY.format(f"{RIGHT_PATH} = 'cluster-admin'"))
@@ -49,7 +50,6 @@ def test_the_path_of_the_warning_finds_the_violation(check):
     assert b"warning" not in done.out
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("stored")
 def test_a_policy_that_misses_a_stored_wrapper_is_refused(kld):
     refusal = kld("policy", "add", "admins", "-", sql=MISSING)
@@ -58,7 +58,6 @@ def test_a_policy_that_misses_a_stored_wrapper_is_refused(kld):
     assert "Added" in kld("policy", "add", "admins", "-", sql=corrected)
 
 
-@pytest.mark.variant
 def test_an_unrelated_plan_stays_silent_but_an_audit_does_not(kld, check, request):
     kld("policy", "add", "admins", "-", sql=MISSING)
     request.getfixturevalue("stored")
@@ -67,7 +66,6 @@ def test_an_unrelated_plan_stays_silent_but_an_audit_does_not(kld, check, reques
     assert b"warning" not in check({"other": unrelated}).out
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("stored")
 @pytest.mark.parametrize(
     ("condition", "advice"),
@@ -93,7 +91,6 @@ def test_a_query_gets_the_right_path(server, condition, advice):
     assert [warning.endswith(advice) for warning in found] == ([True] if advice else [])
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("stored")
 @pytest.mark.parametrize(
     "query",
@@ -108,7 +105,6 @@ def test_a_path_is_followed_through_an_alias(server, query):
     assert warnings_of(server, query.format("body #>> '{value,kind}' = 'a'")) == []
 
 
-@pytest.mark.variant
 @pytest.mark.usefixtures("stored")
 def test_a_typed_view_has_it_in_a_warning_and_in_the_comment_of_the_column(server):
     renew(server.database, "kubernetes_manifest")

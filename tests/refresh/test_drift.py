@@ -17,6 +17,8 @@ from pyengine.store.places import Places
 from tests.support.clouds.refreshing import PROVIDER, SOURCE, Refreshing
 from tests.support.states.documents import Json, encoded, instance, lock_info, state
 
+pytestmark = pytest.mark.variant
+
 Drift = dict[str, tuple[str, bool]]
 
 
@@ -153,7 +155,6 @@ def test_a_deletion_that_nothing_confirms(at: Refreshing) -> None:
     play(at, steps)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     ("found", "kind"),
     [

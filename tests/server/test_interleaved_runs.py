@@ -7,6 +7,8 @@ import pytest
 from tests.support.servers.engine import begin, delta
 from tests.support.states.documents import instance, lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 
 def thing(module, name, value):
     return resource(name, instance({"id": value}), module=f"module.{module}")

@@ -13,6 +13,8 @@ from tests.support.servers.daemons import require
 from tests.support.servers.service import serving
 from tests.support.states.documents import resource, state
 
+pytestmark = pytest.mark.variant
+
 GUEST, OTHER_GUEST = 54321, 54322
 OPEN = ("/healthz", "/readyz", "/metrics", "/versionz", "/v1/version")
 CLOSED = ("/v1/states/local-users", "/ui", "/ui/ask")
@@ -55,7 +57,6 @@ def test_another_user_gets_only_health_checks_and_metrics(service):
 
 
 @needs_root
-@pytest.mark.variant
 @pytest.mark.parametrize(("words", "status"), [("--listen=[::1]:0", 403), ("--insecure-open", 200)])
 def test_ipv6_and_insecure_open(service, words, status):
     with serving(words, KL_DATABASE_URL=service.database.conninfo()) as (_, url):
@@ -65,7 +66,6 @@ def test_ipv6_and_insecure_open(service, words, status):
 
 @needs_root
 @on_linux
-@pytest.mark.variant
 def test_a_server_that_is_not_root_accepts_its_user_and_root(service):
     # The guest may be unable to read this installation, so the server changes its user late.
     prelude = f"""
@@ -89,7 +89,6 @@ peers._find_owner = find_owner
 
 
 @on_linux
-@pytest.mark.variant
 def test_a_server_that_cannot_identify_its_connections_says_so(service, capfd):
     prelude = "from server import peers\npeers._SOCKET_TABLES = ()"
     with serving(prelude=prelude, KL_DATABASE_URL=service.database.conninfo()) as (_, url):

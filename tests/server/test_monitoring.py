@@ -16,6 +16,8 @@ from tests.support.servers.service import Backend, running_server
 from tests.support.servers.writing import put
 from tests.support.states.documents import lock_info, resource, state
 
+pytestmark = pytest.mark.variant
+
 DEPLOY = Path(__file__).parents[2] / "deploy" / "monitoring"
 _ID = "X-Request-Id"
 Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
@@ -72,7 +74,6 @@ def test_a_state_that_is_locked_and_has_drifted(backend: Backend, tmp_path: Path
         subprocess.run([promtool, "check", "metrics"], input=answer.content, check=True)
 
 
-@pytest.mark.variant
 def test_requests_are_counted_by_route_and_code(backend: Backend) -> None:
     def refused() -> float:
         samples = _samples(backend.server.client.get("/metrics"))

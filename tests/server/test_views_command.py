@@ -62,7 +62,7 @@ def cache_schema(database, schema, state_name=None):
     rows(database, query, ACME, json.dumps({"acme_box": {"block": schema}}), state_name)
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_columns_are_only_added_and_keep_their_types(viewed):
     administrate(viewed, f"create view public.own as {SIZES}")
     release(viewed, size="string", age="number", colour="string")

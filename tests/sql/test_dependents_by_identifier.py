@@ -6,6 +6,8 @@ from tests.support.servers.writing import put
 from tests.support.states.documents import remote_state, state
 from tests.support.states.references import fill, make, rows
 
+pytestmark = pytest.mark.variant
+
 
 def group(no, name="a", uses=None, needs=()):
     members = {"dependencies": list(needs)}
@@ -38,7 +40,6 @@ def test_a_chain_of_identifiers_is_followed_to_its_end(database, root):
     assert dependents(root) == expected
 
 
-@pytest.mark.variant
 def test_outputs_dependencies_and_identifiers_alternate(database, root):
     reader = "data.terraform_remote_state.upstream"
     lookup = make("aws_security_group", "found", "data", id=own_id(1))
@@ -58,14 +59,12 @@ def test_outputs_dependencies_and_identifiers_alternate(database, root):
     ]
 
 
-@pytest.mark.variant
 def test_a_cycle_ends_and_a_state_can_be_entered_again(database, root):
     put(database, "s0", state(1, group(0, uses=3), group(2, "b", uses=1)))
     put(database, "s1", state(1, group(1, uses=0), group(3, "b", uses=2)))
     assert dependents(root) == [(1, "s1", "a"), (2, "s0", "b"), (3, "s1", "b")]
 
 
-@pytest.mark.variant
 def test_the_search_stops_at_a_state_that_the_caller_may_not_view(database, root):
     put(database, "shop/0", state(1, group(0)))
     put(database, "shop/1", state(1, group(1, uses=0)))

@@ -6,6 +6,8 @@ from tests.support.servers.writing import put
 from tests.support.states.generated_secrets import GENERATED, TOKENS, document, is_shown, plant
 from tests.support.states.masked_readers import rows
 
+pytestmark = pytest.mark.variant
+
 
 @pytest.mark.parametrize(
     ("formats", "rounds", "least_share"),

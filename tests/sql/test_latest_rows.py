@@ -68,7 +68,7 @@ def is_stale(team):
     return team.backend.name in [row["name"] for row in rows]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_last_ended_refresh_of_each_slice_decides_the_coverage(team):
     team.backend.slice("a", A)
     refresh(team, "a")

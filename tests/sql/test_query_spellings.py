@@ -15,6 +15,8 @@ from pyengine.queries.user_sql.tree import walk
 from tests.support.servers.service import running_server
 from tests.support.servers.verdicts import AMI, RIGHT, SHOP, WARNED, WRONG, add_states
 
+pytestmark = pytest.mark.variant
+
 # Each has the rows and columns of the view. The last four give its columns other names on the way.
 SPELLINGS = [
     "select * from {view}",
@@ -88,7 +90,6 @@ def respelled(sql, columns, choose):
     return text
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("sql", WRONG + WARNED + RIGHT)
 def test_wrapped_views_keep_the_verdict(columns, fails, sql):
     chance = random.Random(sql)
@@ -126,7 +127,6 @@ def test_own_views_are_read_through_each_other(server, fails):
     assert not fails("select image from images where server = 'aws_instance.b'")
 
 
-@pytest.mark.variant
 def test_a_statement_whose_copies_multiply_is_not_checked(server):
     tables = [f"t{no + 1} as (select t.* from t{no} as t, t{no} as u)" for no in range(40)]
     sql = f"with t0 as (select 1), {', '.join(tables)} table t40"

@@ -23,7 +23,7 @@ def linked(database):
     return [("aws_vpc.a", "uses", "user", "thing.a", "vpc")]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_cache_never_changes_the_result(database, root, linked):
     indexed = "select from kl_internal.identifier_cache where identifier is not null"
     assert not rows(root, indexed)

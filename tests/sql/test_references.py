@@ -273,7 +273,7 @@ def test_a_path_that_google_services_share_links_equal_types(database, root, kin
     ]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_references_within_a_state_have_paths_and_one_direction(database, root):
     nested = {"rules": [{"on": True}, {"tags": {"a b": VPC}, "vpcs": ["none", VPC]}]}
     vpc = make("aws_vpc", id=VPC, default_security_group_id=GROUP, tags={"self": VPC})
@@ -286,7 +286,7 @@ def test_references_within_a_state_have_paths_and_one_direction(database, root):
     assert len(rows(root, "select * from kl.object_users('owner', p_same_state => true)")) == 2
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_data_sources_are_users_but_remote_states_are_not(database, root):
     reader = remote_state("owner")
     reader["instances"][0]["attributes"]["workspace"] = VPC

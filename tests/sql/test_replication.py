@@ -1,7 +1,11 @@
 """A database works while it is published, as during an upgrade by logical replication."""
 
+import pytest
+
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
+
+pytestmark = pytest.mark.variant
 
 LEAKED, ROTATED = "vpc-0a1b2c3d4e5f60718", "vpc-0f1e2d3c4b5a60718"
 

@@ -13,6 +13,8 @@ from tests.support.servers.placing import move_environment
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 MASK = "(sensitive value)"
 SOURCE = "registry.terraform.io/acme/acme"
 KINDS = ("shared", "own", "imported")
@@ -79,9 +81,7 @@ def test_an_edit_leaves_the_other_objects_cached(database, root):
     assert_cache_is_right(root)
 
 
-@pytest.mark.parametrize(
-    "kind", ["shared", *(pytest.param(kind, marks=pytest.mark.variant) for kind in KINDS[1:])]
-)
+@pytest.mark.parametrize("kind", KINDS)
 def test_a_schema_makes_only_the_objects_stale_whose_masks_it_changes(database, root, kind):
     put(database, "s", state(1, thing("a"), thing("read", mode="data"), thing("other", "acme_box")))
     store_schema(root, kind, "first", {"motto": False})
@@ -101,7 +101,6 @@ def test_a_schema_makes_only_the_objects_stale_whose_masks_it_changes(database, 
     assert_cache_is_right(root)
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_schema_without_marks_reveals_hidden_strings(database, root, kind):
     put(database, "s", state(1, thing("a"), terraform_version="1.5.7"))
@@ -111,7 +110,6 @@ def test_a_schema_without_marks_reveals_hidden_strings(database, root, kind):
     assert_cache_is_right(root)
 
 
-@pytest.mark.variant
 def test_the_mark_of_one_state_or_of_a_data_source_is_new_to_the_others(database, root):
     for name in ("s", "other"):
         put(database, name, state(1, thing("a")))
@@ -124,7 +122,6 @@ def test_the_mark_of_one_state_or_of_a_data_source_is_new_to_the_others(database
     assert column(root, _MOTTOS, "acme_thing") == [MASK, MASK]
 
 
-@pytest.mark.variant
 def test_an_exemption_makes_only_its_type_stale(database, root):
     put(database, "s", state(1, thing("a"), thing("other", "acme_box")))
     root.execute("select kl.exempt_attribute('acme_thing', 'motto')")
@@ -192,7 +189,7 @@ def race(database, root, actors, kind, order):
     ("kind", "chosen"),
     [
         ("shared", ["FSFSWW", "WSWSFF", "SWFSWF"]),
-        pytest.param("own", ["FSSFWW", "SFFSWW", "WSWFSF"], marks=pytest.mark.variant),
+        ("own", ["FSSFWW", "SFFSWW", "WSWFSF"]),
         *(pytest.param(kind, orders(), marks=pytest.mark.costly, id=kind) for kind in KINDS),
     ],
 )

@@ -8,6 +8,8 @@ from tests.support.states.documents import ENCRYPTED, instance, resource, state
 from tests.support.states.readers import marks
 from tests.support.states.references import fill, make, rows
 
+pytestmark = pytest.mark.variant
+
 ACCOUNT, OTHER_ACCOUNT = "111122223333", "444455556666"
 BUCKET = make("aws_s3_bucket", id="treetop", bucket="treetop")
 ACL = make("aws_s3_bucket_acl", id="acl", bucket="treetop")
@@ -71,7 +73,6 @@ def test_a_server_that_requires_tokens_stores_summaries(database, root):
     assert rows(root, "select is_complete from kl.cache_progress") == [(True,)]
 
 
-@pytest.mark.variant
 def test_a_new_mark_hides_a_stored_name(database, root):
     secret = {"sensitive_attributes": marks("id") + marks("bucket")}
     bucket = make("aws_s3_bucket", "a", "managed", secret, id="treetop", bucket="treetop")
@@ -80,7 +81,6 @@ def test_a_new_mark_hides_a_stored_name(database, root):
     assert rows(root, _STORED) == [(ACCOUNT,)]
 
 
-@pytest.mark.variant
 def test_a_state_that_was_deleted_or_encrypted_gets_its_summary_back(database, root):
     expected = shown(root)
     root.execute("select kl.reset_cache('app'), kl.delete_state('app')")
@@ -97,7 +97,6 @@ def test_a_state_that_was_deleted_or_encrypted_gets_its_summary_back(database, r
     assert rows(root, _STORED) == [(ACCOUNT,), ("treetop",)]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize(
     "removal", ["scrub_state('app', 'treetop', true)", "prune_state('app', '0s', p_apply => true)"]
 )
@@ -107,7 +106,6 @@ def test_scrub_and_prune_leave_no_copy(root, removal):
     assert rows(root, _STORED) == []
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("count", [1, 250], ids=["cached at once", "left in the backlog"])
 def test_a_prune_right_after_a_write_leaves_no_copy(database, root, count):
     added = resource("many", *(instance(index_key=no) for no in range(count)))
@@ -120,7 +118,6 @@ def test_a_prune_right_after_a_write_leaves_no_copy(database, root, count):
     assert rows(root, _STORED) == [(OTHER_ACCOUNT,)]
 
 
-@pytest.mark.variant
 @pytest.mark.parametrize("table", ["location_cache", "name_link_cache"])
 def test_verify_finds_a_wrong_summary_and_its_advice_repairs_it(root, table):
     expected = shown(root)
@@ -131,7 +128,6 @@ def test_verify_finds_a_wrong_summary_and_its_advice_repairs_it(root, table):
     assert settled(root) == expected
 
 
-@pytest.mark.variant
 def test_a_limited_caller_sees_only_the_summaries_of_its_states(database, root):
     put(database, "shop", state(1, BUCKET, ACL, queue(account=OTHER_ACCOUNT)))
     ((token,),) = rows(

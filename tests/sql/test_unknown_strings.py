@@ -71,7 +71,7 @@ def of_other_types(pin):
     return {"id": [{"pin": pin}], "tags": [{"pin": pin}], "zones": [{"pin": pin}], "rule": pin}
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 @pytest.mark.parametrize("add_schema", [import_shape, cache_block])
 def test_a_schema_shows_only_what_it_knows(database, add_schema):
     resources = [
@@ -98,7 +98,7 @@ def test_any_schema_shows_and_any_schema_hides(database):
     assert shown(database) == {"rule": [{"old": "o", "new": "n", "pin": MASK}]}
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_the_catalog_knows_common_providers(database):
     values = {"name": "db", "value": SECRET}
     wrapped = {"input": {"value": {"a": "b"}, "type": ["map", "string"]}}

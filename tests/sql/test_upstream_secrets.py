@@ -186,7 +186,7 @@ def test_a_schema_marks_a_leaf(database, only_for):
     "passed_on", [SECRET, pytest.param(LOGIN, marks=pytest.mark.variant)], ids=["string", "object"]
 )
 @pytest.mark.parametrize("is_last", [False, True])
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_secret_passes_through_a_state(database, passed_on, is_last):
     writes = [
         ("db", upstream()),
@@ -308,7 +308,7 @@ def test_the_mask_outlasts_the_upstream_history(database, removal):
     assert rows(database, "select value from kl_internal.output_secrets") == [(NEXT,)]
 
 
-@pytest.mark.quick
+@pytest.mark.variant
 def test_a_resource_that_moved_to_another_state(database):
     put(database, "app", reader())
     put(database, "other", state(1))

@@ -8,6 +8,8 @@ import pytest
 from tests.support.servers.service import running_server
 from tests.support.states.documents import instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 OBJECTS = 1201  # more than two blocks
 CSV = "/ui/inventory?format=csv"
 

@@ -18,6 +18,8 @@ from tests.support.servers.guarded import Guarded
 from tests.support.servers.service import Server, running_server
 from tests.support.states.documents import ENCRYPTED, Json, encoded, instance, resource, state
 
+pytestmark = pytest.mark.variant
+
 SHOP, LAB = "111122223333", "444455556666"
 ODD_KEY = "o'dd %s {0}&=_"
 ODD_VALUES = (HOSTILE, "' or true --", "\\'", "%(skip)s {x}", "", "(none)", "=1+1", "a&b #+\né")
