@@ -36,6 +36,7 @@ def statuses(backend):
     return [status for (status,) in backend.rows(query)]
 
 
+@pytest.mark.variant
 def test_a_plain_apply_applies_the_plan_that_it_has_made(terraform, backend):
     write_version(terraform, TWO, 1)
     run(wrapped(terraform, 'echo "$@" >>calls'), "apply -auto-approve")
@@ -115,6 +116,7 @@ def test_an_unattended_apply_plans_again_after_another_write(terraform, backend,
         assert "diagnostic" not in types
 
 
+@pytest.mark.variant
 @pytest.mark.parametrize("line", ["apply -auto-approve", "apply saved"])
 def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
     write_version(terraform, TWO, 1)
@@ -128,7 +130,7 @@ def test_an_unsaved_state_stops_an_apply(terraform, backend, line):
 @pytest.mark.parametrize(
     ("text", "line"),
     [
-        pytest.param(TWO, "apply -auto-approve", marks=pytest.mark.quick),
+        pytest.param(TWO, "apply -auto-approve", marks=pytest.mark.variant),
         (TWO, "apply saved"),
         ('R "a" {}\n{{=>R "b" {} }}', "apply -auto-approve -f main.tf"),
         ('R "a" {}\noutput "o" { value = {{1=>2}} }', "apply -auto-approve -changed"),
@@ -210,7 +212,7 @@ def test_variables_come_from_standard_input_or_a_prompt(terraform):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "state", ["new", "stored", pytest.param("written since", marks=pytest.mark.quick)]
+    "state", ["new", "stored", pytest.param("written since", marks=pytest.mark.variant)]
 )
 def test_a_refused_save_is_recovered_after_its_lock_was_released(folder, backend, state):
     with losing_answers(backend.server.url) as proxy:
