@@ -27,7 +27,7 @@ spec:
       securityContext: {runAsNonRoot: true, runAsUser: 999}
       containers:
         - name: kld
-          image: registry.example.com/kilolock:0.21.1
+          image: registry.example.com/kilolock:0.22.0
           env:
             - name: KL_DATABASE_URL
               valueFrom: {secretKeyRef: {name: kilolock, key: database-url}}
@@ -85,7 +85,7 @@ spec:
                 - {name: mirror, mountPath: /mirror}
           containers:
             - name: refresh
-              image: registry.example.com/kilolock:0.21.1
+              image: registry.example.com/kilolock:0.22.0
               # If the states need different credentials, copy this CronJob and its secret for each cloud
               # account, and select that account's states: add -only, prod to the list.
               command: [kl, refresh, -all, -older-than, 24h, -jobs, "4"]

@@ -16,7 +16,7 @@ from pyengine.errors import KilolockError
 
 # The first two numbers of the version in pyproject.toml. Reading the package's metadata instead
 # would slow the start of every command.
-MINOR_RELEASE: Final = (0, 21)
+MINOR_RELEASE: Final = (0, 22)
 
 Kind = Literal["server", "database"]
 

@@ -23,7 +23,7 @@ from tests.support.states.documents import encoded, resource, state
 ROOT = Path(__file__).parents[3]
 RECORDS = ROOT / "tests" / "compatibility" / "releases"
 FORMAT_1, FORMAT_2 = "6c6b1b9", "1be1d32"
-LATEST = "80e4670"  # the quick tests upgrade only this release
+LATEST = "c75833e"  # the quick tests upgrade only this release
 RELEASES = sorted(path.name.partition(".")[0] for path in RECORDS.glob("*.json.xz"))
 # Every CI run tests these on each PostgreSQL, with users' views, from a backup, and with the
 # whole catalog.
@@ -44,6 +44,7 @@ FORMATS = (
     "0519b36",
     "c0fd510",
     "9cb378a",
+    "80e4670",
 )
 
 _SECRET = {"name": "password", "type": "string", "optional": True, "sensitive": True}
