@@ -2,10 +2,12 @@
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 
 from tests.support.processes.waiting import wait_for
+from tests.support.servers.placing import move_environment
 from tests.support.servers.writing import put
 from tests.support.states.documents import instance, output, remote_state, resource, state
 from tests.support.states.masked_readers import MASK, SECRET, db, rows
@@ -17,7 +19,7 @@ _STOP_BEFORE_COMMIT = f"""
     create function public.wait_at_gate() returns trigger language plpgsql
     as 'begin perform pg_advisory_xact_lock_shared({_GATE}); return null; end';
     create constraint trigger wait_at_gate after insert on kl_internal.sensitive_marks
-    initially deferred for each row when (new.upstream = 'db')
+    initially deferred for each row when (new.upstream like '%db')
     execute function public.wait_at_gate()
 """
 _WAITING = """
@@ -36,19 +38,20 @@ def fill_cache(database):
     wait_for(lambda: rows(database, "select kl.fill_cache()") == [(0,)])
 
 
-def while_db_marks_app(database, change):
+def while_db_marks_app(database, change, *, marking=None):
     """Start `change`, and fill the cache, just before db commits its new sensitive output."""
+    marking = marking or partial(put, database, "db", db(password=SECRET))
     fill_cache(database)
     with ThreadPoolExecutor() as pool, database.connect("postgres") as gate:
         gate.execute(_STOP_BEFORE_COMMIT)
         with gate.transaction():
             gate.execute("select pg_advisory_xact_lock(%s)", [_GATE])
-            marking = pool.submit(put, database, "db", db(password=SECRET))
+            marked = pool.submit(marking)
             wait_for(lambda: rows(database, _WAITING))
             changing = pool.submit(change)
             wait_for(lambda: changing.done() or len(rows(database, _WAITING)) == 2)
             fill_cache(database)
-        marking.result()
+        marked.result()
         changing.result()
     fill_cache(database)
 
@@ -103,3 +106,21 @@ def test_an_erased_output_is_not_kept_as_a_secret(database, erasure):
     while_db_marks_app(database, lambda: rows(database, f"select {erasure}"))
     learned = "select value from kl_internal.output_secrets where state_id = kl.state_id('app')"
     assert [value for (value,) in rows(database, learned) if SECRET in value] == []
+
+
+def test_a_copy_is_masked_while_its_upstream_moves_into_the_database(newest_cluster):
+    with newest_cluster.clone() as main, newest_cluster.clone() as away:
+        rows(main, "select kl.create_workspace('acme')")
+        ((prefix,),) = rows(main, "select kl.create_environment('acme', 'prod')")
+        put(main, f"{prefix}/db", db(password=SECRET), login="postgres")
+        move_environment(main, "acme/prod", away)
+
+        reader = [remote_state(f"{prefix}/db"), _COPY]
+        put(main, "app", state(1, *reader), login="postgres")
+        later = state(2, *reader, resource("later", instance({"id": SECRET})))
+        while_db_marks_app(
+            main,
+            partial(put, main, "app", later, login="postgres"),
+            marking=partial(move_environment, main, "acme/prod", None),
+        )
+        assert rows(main, "select resource_id from kl.resources where name = 'later'") == [(MASK,)]

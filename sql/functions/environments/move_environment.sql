@@ -260,6 +260,21 @@ begin
     where s.environment_id = p_environment_id;
     analyze kl_internal.states, kl_internal.state_versions, kl_internal.objects,
         kl_internal.blocks, kl_internal.dependency_sets;
+
+    return query
+    select s.name, d.problem
+    from kl_internal.states as s
+    cross join lateral kl_internal.damage(s) as d
+    where s.environment_id = p_environment_id;
+
+    -- Until this commits, a reader in another environment cannot see the secrets that have arrived.
+    -- So its writes must wait (secret_locks.sql). This comes last, to keep that wait short.
+    perform kl_internal.lock_readers(array(
+        select r.upstream_id
+        from kl_internal.readers as r
+        join kl_internal.states as s on s.id = r.reader_id
+        where r.environment_id = p_environment_id and s.environment_id <> p_environment_id
+    ));
     -- Recompute which values are sensitive in each state that reads another with
     -- terraform_remote_state, if exactly one of the two is in this environment. The two states may
     -- have been in different databases until now.
@@ -270,11 +285,5 @@ begin
         join kl_internal.states as s on s.id = r.reader_id
         where (s.environment_id = p_environment_id) <> (r.environment_id = p_environment_id)
     ) as r;
-
-    return query
-    select s.name, d.problem
-    from kl_internal.states as s
-    cross join lateral kl_internal.damage(s) as d
-    where s.environment_id = p_environment_id;
 end;
 $$;

@@ -190,6 +190,7 @@ language plpgsql volatile
 set search_path = pg_catalog, pg_temp
 as $$
 begin
+    perform kl_internal.lock_upstreams(p_state_id);  -- their writes could add marks meanwhile
     if not exists (
         select
         from kl_internal.state_versions as v
