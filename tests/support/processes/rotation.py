@@ -3,7 +3,7 @@
 A test's tenth follows from the names of its file and its function alone. So it is the same on
 every machine, and stays the same when other tests are added. The IDs of parameters do not count,
 because some contain the path of a binary. Only the tests of recorded releases are divided by their
-parameter, so that those of one release share its upgrade.
+parameter, so that those of one release share its upgrade. A new record can shift those.
 """
 
 import zlib
