@@ -1,5 +1,18 @@
 # Copy to .github/workflows/terraform.yml. docs/plan-and-apply/ci.md has the rules for the server.
+#
+# A merge applies its own commit within the plan that its pull request's comment shows. Whatever is
+# left is planned again, and waits until a person applies that plan by its number. That number is
+# the ID of the artifact with the review file.
+#
+#   A pull request:    plan, comment
+#   A push to main:    find, apply, plan (unless all was applied), comment
+#   A run by hand:     plan; with a review's number: find, apply, plan (unless all was applied)
+#   The nightly run:   plan
 name: Terraform
+# Whoever approves an apply by number sees its overrides here.
+run-name: >-
+  ${{ inputs.review && format('Apply review {0} (accept deletions: {1}, ignore other states: {2}, ignore policies: {3})',
+  inputs.review, inputs.accept_deletions, inputs.ignore_other_states, inputs.ignore_policies || 'none') || '' }}
 
 on:
   pull_request:
@@ -10,6 +23,9 @@ on:
     - cron: "17 3 * * *"
   workflow_dispatch:
     inputs:
+      review:
+        description: The number of a review to apply. Without it, the run only plans.
+        type: string
       only:
         description: Root modules to select, as names or patterns separated by spaces
         type: string
@@ -30,38 +46,125 @@ permissions:
   contents: read
   id-token: write
 
-# A merge is planned only after the previous one has ended. GitHub keeps only the newest pending run
-# of a group, so each event has its own group: a manual run must not cancel a merge's run.
-concurrency: terraform-${{ github.event_name }}-${{ github.ref }}
-
 env:
   KL_STATE_URL: https://kilolock.example.com
   TF_HTTP_USERNAME: ci
   TF_INPUT: "0"
-  # These are empty unless the run was started by hand.
-  ONLY_ROOTS: ${{ inputs.only }}
-  EXCLUDED_ROOTS: ${{ inputs.exclude }}
-  ACCEPT_DELETIONS: ${{ inputs.accept_deletions && '-accept-deletions' || '' }}
-  IGNORE_OTHER_STATES: ${{ inputs.ignore_other_states && '-ignore-other-states' || '' }}
-  IGNORE_POLICIES: ${{ inputs.ignore_policies }}
 
 jobs:
-  plan:
+  # This job finds the review that may be applied. Without one, the apply is skipped.
+  find:
+    if: github.event_name == 'push' || inputs.review
+    runs-on: ubuntu-24.04
+    permissions:
+      actions: read
+      pull-requests: read
+    env:
+      TOKEN: ${{ github.token }}
+    outputs:
+      pull-request: ${{ steps.pull-request.outputs.number }}
+      found: ${{ steps.download.outputs.found }}
+    steps:
+      - &api
+        name: Define the API calls
+        run: |
+          cat >"$RUNNER_TEMP/api.sh" <<'EOF'
+          set -o pipefail
+          export MARKER='<!-- kilolock plan -->'
+          api() {
+            curl --fail --silent --show-error --location --max-time 60 --header "Authorization: Bearer $TOKEN" \
+              --request "$1" "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/$2" "${@:3}"
+          }
+          # Print the comment with a pull request's plan. Anyone can type or quote the marker, so it
+          # counts only at the very start of a comment by the bot.
+          plan_comment() {
+            for page in $(seq 100); do
+              comments=$(api GET "issues/$1/comments?per_page=100&page=$page") || return
+              found=$(jq 'first(.[] | select(.user.login == "github-actions[bot]" and (.body | startswith(env.MARKER))))' <<<"$comments")
+              if [ -n "$found" ] || [ "$(jq length <<<"$comments")" -lt 100 ]; then break; fi
+            done
+            printf '%s' "$found"
+          }
+          # Print the request body for a comment: a heading, the plan if there is one, and a link.
+          compose() {
+            {
+              printf '%s\n\n' "$1"
+              test ! -e "$RUNNER_TEMP/plan.md" || cat "$RUNNER_TEMP/plan.md"
+              printf '\nCommit %s, [log](%s)\n' "$COMMIT" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/actions/runs/$GITHUB_RUN_ID"
+            } | jq --raw-input --slurp '{body: .}'
+          }
+          EOF
+
+      - name: Find the merged pull request
+        id: pull-request
+        if: github.event_name == 'push'
+        run: |
+          source "$RUNNER_TEMP/api.sh"
+          # A merge into another branch approves nothing, even if its commit reaches main later.
+          api GET "commits/$GITHUB_SHA/pulls?per_page=100" |
+            jq 'first(.[] | select(.merged_at and (.base.ref // "main") == "main"))' >"$RUNNER_TEMP/merged.json"
+          number=$(jq .number "$RUNNER_TEMP/merged.json")
+          test -n "$number" || echo "::notice::Nothing is applied, because this commit has no pull request that was merged into main."
+          echo "number=$number" >>"$GITHUB_OUTPUT"
+
+      - name: Read the review's number from its comment
+        id: comment
+        if: steps.pull-request.outputs.number
+        env:
+          NUMBER: ${{ steps.pull-request.outputs.number }}
+        run: |
+          source "$RUNNER_TEMP/api.sh"
+          head=$(api GET "pulls/$NUMBER" | jq -r .head.sha)
+          merged_at=$(jq -r .merged_at "$RUNNER_TEMP/merged.json")
+          # Nobody has approved a comment that was written after the merge. The comment of an earlier
+          # commit remains if the last commit's run was cancelled, or has not finished.
+          review=$(plan_comment "$NUMBER" | jq -r --arg head "$head" --arg merged_at "$merged_at" '
+            select(.updated_at < $merged_at)
+            | .body | capture("\\A\(env.MARKER)<!-- review (?<number>[0-9]+) --><!-- commit \($head) -->").number')
+          test -n "$review" || echo "::warning::Nothing is applied, because its pull request showed no successful plan of its last commit when it was merged."
+          echo "review=$review" >>"$GITHUB_OUTPUT"
+
+      - name: Download the review
+        id: download
+        if: inputs.review || steps.comment.outputs.review
+        env:
+          REVIEW: ${{ inputs.review || steps.comment.outputs.review }}
+        run: |
+          source "$RUNNER_TEMP/api.sh"
+          if [[ $REVIEW == *[!0-9]* ]]; then
+            echo "::error::The input review must be a number. Run the workflow without it to get one."
+            exit 1
+          fi
+          cd "$RUNNER_TEMP"
+          if api GET "actions/artifacts/$REVIEW/zip" --output review.zip && unzip -q review.zip review.json; then
+            echo found=true >>"$GITHUB_OUTPUT"
+          else
+            echo "::warning::Nothing is applied, because review $REVIEW cannot be downloaded. It may have expired, or its plan has failed."
+          fi
+      - uses: actions/upload-artifact@v7
+        if: steps.download.outputs.found
+        with:
+          name: approved
+          path: ${{ runner.temp }}/review.json
+          overwrite: true
+
+  apply:
+    needs: find
+    if: needs.find.outputs.found
+    environment: production # limit it to main; if it has required reviewers, each apply waits for them
+    concurrency:
+      group: terraform-apply
+      queue: max # by default, a new job would cancel the one that is waiting
     runs-on: ubuntu-24.04
     env:
-      RULE: github-${{ github.event_name }}
+      RULE: ${{ github.event_name == 'push' && 'github-apply' || 'github-manual-apply' }}
     outputs:
-      changes: ${{ steps.plan.outputs.changes }}
+      applied: ${{ steps.apply.outputs.applied }}
     steps:
-      - name: Refuse a fork
-        if: github.event_name == 'pull_request' && github.event.pull_request.head.repo.full_name != github.repository
-        run: |
-          echo "::error::A pull request from a fork is not planned, because a plan can read the state's secrets." \
-            "A maintainer can review its code, push it to a branch of this repository, and open a pull request from there."
-          exit 1
-      - &checkout
-        uses: actions/checkout@v7
+      - uses: actions/checkout@v7
         with:
+          # A rerun takes the newest commit instead of its own, so that it restores no old code.
+          ref: ${{ github.run_attempt != '1' && 'main' || '' }}
           fetch-depth: 0 # kl compares the checkout with the commits of earlier applies
       - &terraform
         uses: hashicorp/setup-terraform@v4
@@ -86,168 +189,61 @@ jobs:
           token=$(kl token "$KL_STATE_URL" "$RULE")
           echo "::add-mask::$token"
           echo "TF_HTTP_PASSWORD=$token" >>"$GITHUB_ENV"
-
-      # Sign in to your cloud here, with a read-only role.
-
-      - name: Plan
-        id: plan
-        if: github.event_name != 'schedule'
+      - &flags
+        name: Turn the inputs into flags
+        env: # these are empty unless the run was started by hand
+          ONLY_ROOTS: ${{ inputs.only }}
+          EXCLUDED_ROOTS: ${{ inputs.exclude }}
+          IGNORED_POLICIES: ${{ inputs.ignore_policies }}
+          ACCEPT_DELETIONS: ${{ inputs.accept_deletions }}
         run: |
-          read -ra overrides <<<"$ACCEPT_DELETIONS"
-          read -ra policies <<<"$IGNORE_POLICIES"
-          for name in "${policies[@]}"; do overrides+=("-ignore-policy=$name"); done
-          set -f # kl expands the patterns, and the review file passes them to the apply
-          selection=()
-          for name in $ONLY_ROOTS; do selection+=("-only=$name"); done
-          for name in $EXCLUDED_ROOTS; do selection+=("-exclude=$name"); done
-          status=0
-          kl plan -recursive -changed -values -detailed-exitcode "${selection[@]}" "${overrides[@]}" \
-            -out "$RUNNER_TEMP/review.json" -summary "$GITHUB_STEP_SUMMARY" || status=$?
-          if [ -n "${selection[*]}" ]; then
-            printf '\n**This run covers only some root modules:**\n\n    %s\n' "${selection[*]}" >>"$GITHUB_STEP_SUMMARY"
-          fi
-          if [ -n "${overrides[*]}$IGNORE_OTHER_STATES" ]; then
-            printf '\n**This run overrides checks:**\n\n    %s\n' "${overrides[*]} $IGNORE_OTHER_STATES" >>"$GITHUB_STEP_SUMMARY"
-          fi
-          cp "$GITHUB_STEP_SUMMARY" "$RUNNER_TEMP/plan.md"
-          test $status = 2 || exit $status # 2 means changes
-          echo changes=true >>"$GITHUB_OUTPUT"
-      - uses: actions/upload-artifact@v7
-        if: github.event_name == 'push' || github.event_name == 'workflow_dispatch'
-        with:
-          name: review
-          path: ${{ runner.temp }}/review.json
-          overwrite: true
-      - uses: actions/upload-artifact@v7
-        if: github.event_name == 'pull_request' && !cancelled() # a failed plan has a summary, too
-        with:
-          name: summary
-          path: ${{ runner.temp }}/plan.md
-          overwrite: true
-          if-no-files-found: ignore
-
-      # GitHub cancels a step by signalling its shell. With exec, kl gets the signal instead.
-      - name: Refresh
-        if: github.event_name == 'schedule'
-        env:
-          KL_WEBHOOK: ${{ secrets.KL_WEBHOOK }}
-        # If the root modules need different credentials, repeat this step for each cloud account, with -only.
-        # To also find the AWS objects that no state manages, add -unmanaged.
-        run: exec kl refresh -recursive -lock-timeout=10m
-      - name: Verify
-        if: github.event_name == 'schedule'
-        run: exec kl plan -recursive -changed -verify -values -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
-      # Until a plan has stored this, each pull request refreshes every object. Its own token cannot store it.
-      - name: Confirm the provider settings
-        if: github.event_name == 'schedule' && !cancelled()
-        run: exec kl plan -recursive -changed -refresh -lock-timeout=10m
-      - name: Check the policies
-        if: github.event_name == 'schedule' && !cancelled()
-        run: exec kl check
-
-  # Only this job can write to the pull request. It checks out no code.
-  comment:
-    needs: plan
-    if: github.event.pull_request.head.repo.full_name == github.repository && !cancelled()
-    runs-on: ubuntu-24.04
-    permissions:
-      pull-requests: write
-    steps:
-      - uses: actions/download-artifact@v8
-        continue-on-error: true # the job may have failed before its plan
-        with:
-          name: summary
-          path: ${{ runner.temp }}/summary
-      - name: Post the summary
-        env:
-          TOKEN: ${{ github.token }}
-          NUMBER: ${{ github.event.pull_request.number }}
-          COMMIT: ${{ github.event.pull_request.head.sha }}
-          RESULT: ${{ needs.plan.result }}
-          MARKER: <!-- kilolock plan -->
-        run: |
-          api() {
-            curl --fail --silent --show-error --max-time 60 --header "Authorization: Bearer $TOKEN" \
-              --request "$1" "$GITHUB_API_URL/repos/$GITHUB_REPOSITORY/$2" "${@:3}"
-          }
-          give_up() {
-            echo "::warning::Cannot post the summary, which needs the permission pull-requests: write. Read it on the page of this run."
-            exit 0
-          }
-          api GET "pulls/$NUMBER" >request.json || give_up
-          if [ "$(jq -r .head.sha request.json)" != "$COMMIT" ]; then
-            echo "The pull request has a newer commit, so this summary is not posted."
-            exit 0
-          fi
+          set -f # kl expands the patterns
           {
-            printf '%s\n\n' "$MARKER"
-            test "$RESULT" = success || printf '**The plan job failed.**\n\n'
-            cat "$RUNNER_TEMP/summary/plan.md" || true
-            printf '\nCommit %s, [log](%s)\n' "$COMMIT" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/actions/runs/$GITHUB_RUN_ID"
-          } | jq --raw-input --slurp '{body: .}' >comment.json
-
-          for page in $(seq 100); do
-            api GET "issues/$NUMBER/comments?per_page=100&page=$page" >page.json || give_up
-            id=$(jq 'first(.[] | select(.user.login == "github-actions[bot]" and (.body | startswith(env.MARKER))) | .id)' page.json)
-            if [ -n "$id" ] || [ "$(jq length page.json)" -lt 100 ]; then break; fi
-          done
-          if [ -n "$id" ]; then
-            api PATCH "issues/comments/$id" --json @comment.json >/dev/null || give_up
-          else
-            api POST "issues/$NUMBER/comments" --json @comment.json >/dev/null || give_up
-          fi
-
-  apply:
-    needs: plan
-    if: (github.event_name == 'push' || github.event_name == 'workflow_dispatch') && needs.plan.outputs.changes == 'true'
-    environment: production # give it required reviewers, or this job does not wait
-    runs-on: ubuntu-24.04
-    env:
-      RULE: ${{ github.event_name == 'push' && 'github-apply' || 'github-manual-apply' }}
-    steps:
-      - *checkout
-      - *terraform
-      - *uv
-      - *install
-      - *sign-in
+            for name in $ONLY_ROOTS; do echo "-only=$name"; done
+            for name in $EXCLUDED_ROOTS; do echo "-exclude=$name"; done
+            for name in $IGNORED_POLICIES; do echo "-ignore-policy=$name"; done
+            if [ "$ACCEPT_DELETIONS" = true ]; then echo -accept-deletions; fi
+          } >"$RUNNER_TEMP/flags"
 
       # Sign in to your cloud here, with a role that can write.
 
       - uses: actions/download-artifact@v8
         with:
-          name: review
+          name: approved
           path: ${{ runner.temp }}
+
+      # An apply that stops does not fail this job, because a later merge may have done its work.
+      # The job `plan` fails if something is left.
       - name: Apply
+        id: apply
         env:
           KL_WEBHOOK: ${{ secrets.KL_WEBHOOK }}
+          IGNORE_OTHER_STATES: ${{ inputs.ignore_other_states }}
         run: |
-          # Any later commit outdates the approval, except in these paths. List only files that Terraform does not read.
-          harmless=(':!*.md' ':!LICENSE')
-          git fetch origin main
-          if ! git diff --stat --exit-code HEAD FETCH_HEAD -- "${harmless[@]}"; then
-            echo "::error::This approval is outdated, because main has changed since the plan. Approve the newer run, or start one by hand."
-            exit 1
-          fi
-          read -ra overrides <<<"$ACCEPT_DELETIONS $IGNORE_OTHER_STATES"
-          read -ra policies <<<"$IGNORE_POLICIES"
-          for name in "${policies[@]}"; do overrides+=("-ignore-policy=$name"); done
-          exec kl apply -recursive -lock-timeout=10m "${overrides[@]}" "$RUNNER_TEMP/review.json"
+          mapfile -t flags <"$RUNNER_TEMP/flags"
+          if [ "$IGNORE_OTHER_STATES" = true ]; then flags+=(-ignore-other-states); fi
 
-      # A person must start that run. If a bot did, "Prevent self-review" would bar nobody.
-      - name: Name the next step for waiting root modules
-        if: failure()
-        run: |
-          if jq --exit-status 'any(.roots[]; .waiting)' "$RUNNER_TEMP/review.json" >/dev/null; then
-            workflow=$(basename "${GITHUB_WORKFLOW_REF%@*}")
-            echo "Some root modules were waiting for this apply. Start their second review:" \
-              "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/actions/workflows/$workflow" | tee -a "$GITHUB_STEP_SUMMARY"
-          fi
+          # GitHub cancels a step by signalling its shell. Pass that on, so that Terraform saves its state.
+          trap 'kill -INT $! || true' INT
+          trap 'kill -TERM $! || true' TERM
+          set -m # without job control, a background process ignores SIGINT
+          kl apply -recursive -lock-timeout=10m "${flags[@]}" -summary "$GITHUB_STEP_SUMMARY" "$RUNNER_TEMP/review.json" &
+
+          applied=true
+          until wait $!; do
+            if kill -0 $! 2>/dev/null; then continue; fi # a signal has ended the wait, but kl still runs
+            echo "::warning::The apply has failed or stopped. The job plan shows what is left."
+            applied=false
+            break
+          done
+          echo "applied=$applied" >>"$GITHUB_OUTPUT"
 
       # A state that Terraform could not save would be deleted with the runner.
       - name: Recover
-        if: failure() || cancelled()
+        if: steps.apply.outputs.applied == 'false' || failure() || cancelled()
         run: |
           unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
+          unfinished . || exit 0
           for pause in 0 30 60 120; do
             unfinished . || break
             sleep $pause
@@ -263,5 +259,186 @@ jobs:
             # Copy these files to private storage here. They have secrets, so never upload them as an artifact.
             find . -name errored.tfstate
             echo "::error::The recovery failed. Before the next apply, release the locks, and import the created objects that the state lacks."
+          else
+            echo "::error::The state was recovered. Before the next apply, run any kl unlock command that this log shows."
+          fi
+          exit 1
+
+  plan:
+    needs: [find, apply]
+    if: needs.apply.outputs.applied != 'true' && !cancelled()
+    runs-on: ubuntu-24.04
+    env:
+      RULE: github-${{ github.event_name }}
+    outputs:
+      # "changes", "unchanged", or empty if the plan has failed
+      result: ${{ steps.unbound.outputs.result || steps.plan.outputs.result }}
+      artifact: ${{ steps.upload.outputs.artifact-id }}
+    steps:
+      - name: Refuse a fork
+        if: github.event_name == 'pull_request' && github.event.pull_request.head.repo.full_name != github.repository
+        run: |
+          echo "::error::A pull request from a fork is not planned, because a plan can read the state's secrets." \
+            "A maintainer can review its code, push it to a branch of this repository, and open a pull request from there."
+          exit 1
+      - uses: actions/checkout@v7
+        with:
+          # On main, plan the newest commit. A plan of this run's commit would undo later merges.
+          ref: ${{ github.ref == 'refs/heads/main' && 'main' || '' }}
+          fetch-depth: 0
+      - *terraform
+      - *uv
+      - *install
+      - *sign-in
+      - *flags
+
+      # Sign in to your cloud here, with a read-only role.
+
+      - name: Plan
+        id: plan
+        if: github.event_name != 'schedule'
+        run: |
+          mapfile -t flags <"$RUNNER_TEMP/flags"
+          status=0
+          kl plan -recursive -changed -values -detailed-exitcode "${flags[@]}" \
+            -out "$RUNNER_TEMP/unchecked.json" -summary "$GITHUB_STEP_SUMMARY" || status=$?
+          if [ -n "${flags[*]}" ]; then
+            printf '\n**This run selects root modules, or overrides checks:**\n\n    %s\n' "${flags[*]}" >>"$GITHUB_STEP_SUMMARY"
+          fi
+          cp "$GITHUB_STEP_SUMMARY" "$RUNNER_TEMP/plan.md"
+          case $status in
+            0) echo result=unchanged >>"$GITHUB_OUTPUT" ;;
+            2) echo result=changes >>"$GITHUB_OUTPUT" ;;
+            *) exit 1 ;;
+          esac
+          # A failed plan can write its file, too. Only this name is uploaded, and can be applied.
+          mv "$RUNNER_TEMP/unchecked.json" "$RUNNER_TEMP/review.json"
+      - uses: actions/upload-artifact@v7
+        id: upload
+        if: github.event_name != 'schedule' && !cancelled() # a failed plan has a summary, too
+        with:
+          name: review
+          path: |
+            ${{ runner.temp }}/review.json
+            ${{ runner.temp }}/plan.md
+          overwrite: true
+          if-no-files-found: ignore
+
+      # Values that differ in every job are changes in every plan, and only -verify does not count
+      # them. It plans everything, so it runs only if .kl.toml lists such values.
+      - name: Disregard the updates of unbound attributes
+        id: unbound
+        if: needs.find.result != 'skipped' && steps.plan.outputs.result == 'changes'
+        run: |
+          jq --exit-status 'any(.roots[]; .unbound_attributes)' "$RUNNER_TEMP/review.json" >/dev/null || exit 0
+          mapfile -t flags <"$RUNNER_TEMP/flags"
+          if kl plan -recursive -changed -refresh -verify -detailed-exitcode "${flags[@]}"; then
+            echo result=unchanged >>"$GITHUB_OUTPUT"
+          fi
+      - name: Offer the plan, and fail if an apply has left it
+        if: github.ref == 'refs/heads/main' && steps.plan.outputs.result == 'changes' && steps.unbound.outputs.result != 'unchanged'
+        env:
+          REVIEW: ${{ steps.upload.outputs.artifact-id }}
+          WAS_TO_APPLY: ${{ needs.find.result != 'skipped' }}
+        run: |
+          offer="To apply this plan, run the workflow with the review $REVIEW"
+          if [ "$GITHUB_EVENT_NAME" = workflow_dispatch ]; then offer+=", and otherwise the same inputs"; fi
+          printf '\n%s.\n' "$offer" | tee -a "$GITHUB_STEP_SUMMARY"
+          if [ "$WAS_TO_APPLY" = true ]; then
+            echo "::error::Changes are left on main. $offer."
             exit 1
           fi
+
+      # GitHub cancels a step by signalling its shell. With exec, kl gets the signal instead.
+      - name: Refresh
+        if: github.event_name == 'schedule'
+        env:
+          KL_WEBHOOK: ${{ secrets.KL_WEBHOOK }}
+        # If the root modules need different credentials, repeat this step for each cloud account, with -only.
+        # To also find the AWS objects that no state manages, add -unmanaged.
+        run: exec kl refresh -recursive -lock-timeout=10m
+      - name: Verify that main is applied
+        if: github.event_name == 'schedule'
+        # To leave out a root module that always has changes, add -exclude=NAME.
+        run: exec kl plan -recursive -changed -verify -detailed-exitcode -values -lock-timeout=10m -summary "$GITHUB_STEP_SUMMARY"
+      # Until a plan has stored this, each pull request refreshes every object. Its own token cannot store it.
+      - name: Confirm the provider settings
+        if: github.event_name == 'schedule' && !cancelled()
+        run: exec kl plan -recursive -changed -refresh -lock-timeout=10m
+      - name: Check the policies
+        if: github.event_name == 'schedule' && !cancelled()
+        run: exec kl check
+
+  # Only this job can write to the pull request. It checks out no code.
+  comment:
+    needs: [find, apply, plan]
+    if: (needs.find.outputs.pull-request || github.event.pull_request.head.repo.full_name == github.repository) && !cancelled()
+    runs-on: ubuntu-24.04
+    permissions:
+      pull-requests: write
+    env:
+      TOKEN: ${{ github.token }}
+      NUMBER: ${{ needs.find.outputs.pull-request || github.event.pull_request.number }}
+      PLAN: ${{ needs.plan.outputs.result }}
+      REVIEW: ${{ needs.plan.outputs.artifact }}
+    steps:
+      - *api
+      - uses: actions/download-artifact@v8
+        if: needs.plan.outputs.artifact
+        with:
+          name: review
+          path: ${{ runner.temp }}
+
+      - name: Show the plan
+        if: github.event_name == 'pull_request'
+        env:
+          COMMIT: ${{ github.event.pull_request.head.sha }}
+          PLAN_JOB: ${{ needs.plan.result }}
+        run: |
+          source "$RUNNER_TEMP/api.sh"
+          trap 'echo "::error::Cannot post the plan, so a merge would not apply it. This job needs the permission pull-requests: write."' ERR
+          if [ "$PLAN_JOB" = success ]; then
+            body=$(compose "$MARKER<!-- review $REVIEW --><!-- commit $COMMIT -->")
+          else
+            body=$(compose "$MARKER"$'\n\n**The plan job failed.** A merge would apply nothing.')
+          fi
+          id=$(plan_comment "$NUMBER" | jq .id)
+
+          # The comment is what the merge approves, so check this as late as possible.
+          is_current=$(api GET "pulls/$NUMBER" | jq '.state == "open" and .head.sha == env.COMMIT')
+          if [ "$is_current" != true ]; then
+            echo "The pull request is closed or has a newer commit, so this plan is not posted."
+          elif [ -n "$id" ]; then
+            api PATCH "issues/comments/$id" --json @- <<<"$body" >/dev/null
+          else
+            api POST "issues/$NUMBER/comments" --json @- <<<"$body" >/dev/null
+          fi
+
+      - name: Report the result of the merge
+        if: github.event_name == 'push'
+        env:
+          APPLIED: ${{ needs.apply.outputs.applied }}
+          APPLY_JOB: ${{ needs.apply.result }}
+        run: |
+          source "$RUNNER_TEMP/api.sh"
+          COMMIT=$GITHUB_SHA
+          outcome="**Not fully applied.**"
+          if [ "$APPLY_JOB" = failure ] || [ "$APPLY_JOB" = cancelled ]; then
+            outcome="**The apply job failed. Read its log before you apply anything.**"
+          elif [ "$APPLIED" = true ] || [ "$PLAN" = unchanged ]; then
+            outcome="**Applied.**"
+          fi
+
+          if [ "$APPLIED" = true ]; then
+            next=
+          elif [ "$PLAN" = unchanged ]; then
+            next="This run did not finish an apply, but a new plan finds nothing to do on main."
+            rm -f "$RUNNER_TEMP/plan.md" # it has at most updates of unbound attributes
+          elif [ "$PLAN" = changes ] && [ -n "$REVIEW" ]; then
+            next="This is left on main. To apply it, run the workflow with the review $REVIEW."
+          else
+            next="The plan of main has failed. Merge a fix, or run the workflow for a new plan, which can exclude a broken root module."
+          fi
+
+          compose "$outcome $next" | api POST "issues/$NUMBER/comments" --json @- >/dev/null ||
+            echo "::warning::Cannot post the result, which needs the permission pull-requests: write. $outcome $next"

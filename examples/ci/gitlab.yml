@@ -1,6 +1,17 @@
 # Copy to terraform.gitlab-ci.yml, and include that file in .gitlab-ci.yml.
 # docs/plan-and-apply/ci.md has the rules for the server.
 # Your other jobs must run in merge request pipelines, too: docs/plan-and-apply/ci.md has the workflow rules.
+#
+# A merge applies its own commit within the plan that its merge request's comment shows. Whatever is
+# left is planned again, and waits until a person applies that plan by its number. That number is
+# the ID of the job whose artifacts have the review file.
+#
+#   A merge request:       terraform-plan, -comment
+#   A push to main:        terraform-find, -apply, -review, -result
+#   A pipeline by hand:    terraform-review; with a review's number: terraform-find, -apply, -review
+#   The nightly pipeline:  terraform-refresh, -verify, -confirm, -check
+#
+# The jobs pass their results on as small files in .terraform/ci, where kl looks for no input files.
 
 # Two stages of your pipeline, in this order. GitLab has these two by default.
 .terraform-stages:
@@ -9,6 +20,9 @@
 
 # These count only in a pipeline that was started by hand.
 variables:
+  KILOLOCK_REVIEW:
+    description: The number of a review to apply. Without it, the pipeline only plans.
+    value: ""
   KILOLOCK_ONLY:
     description: Root modules to select, as names or patterns separated by spaces
     value: ""
@@ -27,8 +41,7 @@ variables:
     description: Names of the policies to ignore, separated by spaces
     value: ""
 
-# The apply runs in a child pipeline, which cannot see the defaults of .gitlab-ci.yml. So no job
-# inherits them, and all jobs get their runners from here.
+# No job inherits the defaults of .gitlab-ci.yml, which are meant for your other jobs.
 .terraform-runner:
   # tags: [terraform] # if your runners need tags
   image:
@@ -37,7 +50,6 @@ variables:
   inherit:
     default: false
   stage: *plan-stage
-  needs: []
 
 .terraform-kl:
   extends: .terraform-runner
@@ -63,12 +75,83 @@ variables:
     - uv tool install "${KILOLOCK_PACKAGE:?see docs/plan-and-apply/ci.md}" --constraints "${KILOLOCK_CONSTRAINTS:-$(dirname "$KILOLOCK_PACKAGE")/constraints.txt}"
     - TF_HTTP_PASSWORD=$(kl token "$KL_STATE_URL" "$KILOLOCK_RULE")
     - export TF_HTTP_PASSWORD
+    - mkdir -p .terraform/ci
 
-# With exec, kl gets the signal that cancels a job. It must be the last command of its script.
+# These jobs check out no code. Limit KILOLOCK_COMMENT_TOKEN to their environment.
+.terraform-api:
+  extends: .terraform-runner
+  environment:
+    name: terraform-comment
+    action: prepare
+  variables:
+    GIT_STRATEGY: empty # needs GitLab Runner 17.3
+    MARKER: <!-- kilolock plan -->
+  before_script:
+    - mkdir -p .terraform/ci
+    - |
+      api() {
+        method=$1 path=$2
+        shift 2
+        curl --fail --silent --show-error --location --max-time 60 --header "Authorization: Bearer $KILOLOCK_COMMENT_TOKEN" \
+          --header "Content-Type: application/json" --request "$method" "$CI_API_V4_URL/$path" "$@"
+      }
+      give_up() {
+        echo "GitLab's API has refused a request. This job needs KILOLOCK_COMMENT_TOKEN, with the role Reporter and the scope api."
+        exit 1
+      }
+      # Write the comment with a merge request's plan to comment.json. Anyone can type or quote the
+      # marker, so it counts only at the very start of a comment by the token's user.
+      find_plan_comment() {
+        user=$(api GET user) || give_up
+        for page in $(seq 100); do
+          api GET "$1/notes?sort=asc&per_page=100&page=$page" >page.json || give_up
+          jq --argjson user "$user" 'first(.[] | select(.author.id == $user.id and (.body | startswith(env.MARKER))))' page.json >comment.json
+          if [ -s comment.json ] || [ "$(jq length page.json)" -lt 100 ]; then break; fi
+        done
+      }
+      # Write the request body for a comment to body.json: a heading, the plan if there is one, and a link.
+      compose() {
+        {
+          printf '%s\n\n' "$1"
+          # GitLab would run a line that starts with a slash as a quick action.
+          test ! -e plan.md || sed 's|^/|\\/|' plan.md
+          printf '\nCommit %s, [log](%s)\n' "$commit" "$CI_PIPELINE_URL"
+        } | jq --raw-input --slurp '{body: .}' >body.json
+      }
+
+.terraform-scripts:
+  # Turn the variables of a pipeline that was started by hand into flags.
+  - &flags |
+    set -f # the names of root modules and policies are not file patterns
+    flags=
+    if [ "$CI_PIPELINE_SOURCE" = web ]; then
+      for name in $KILOLOCK_ONLY; do flags="$flags -only=$name"; done
+      for name in $KILOLOCK_EXCLUDE; do flags="$flags -exclude=$name"; done
+      for name in $KILOLOCK_IGNORE_POLICIES; do flags="$flags -ignore-policy=$name"; done
+      if [ "$KILOLOCK_ACCEPT_DELETIONS" = true ]; then flags="$flags -accept-deletions"; fi
+    fi
+  # Plan, and set `result` to "changes" or "unchanged".
+  - &plan |
+    rm -f plan.md review.json
+    status=0
+    kl plan -recursive -changed -values -detailed-exitcode $flags -out .terraform/unchecked.json -summary plan.md || status=$?
+    if [ -n "$flags" ]; then
+      printf '\n**This run selects root modules, or overrides checks:**\n\n    %s\n' "$flags" >>plan.md
+    fi
+    case $status in
+      0) result=unchanged ;;
+      2) result=changes ;;
+      *) exit 1 ;;
+    esac
+    # A failed plan can write its file, too. Only this name is uploaded, and can be applied.
+    mv .terraform/unchecked.json review.json
+    echo "$CI_JOB_ID" >.terraform/ci/review-number
+
 terraform-plan:
   extends: .terraform-kl
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+  needs: []
   cache: # only here: a branch can write to caches, so no review or apply may run code from one
     key: kilolock
     paths: [.terraform/uv/cache]
@@ -76,163 +159,132 @@ terraform-plan:
     # Plan the result of the merge. The branch alone would seem to undo the merges that it lacks.
     - git fetch origin "$CI_MERGE_REQUEST_TARGET_BRANCH_NAME"
     - git -c user.name=ci -c user.email=ci@localhost merge --no-edit FETCH_HEAD
-    - exec kl plan -recursive -changed -values -out review.json -summary plan.md
+    - *flags
+    - *plan
   artifacts:
     expose_as: plan
-    paths: [plan.md]
+    paths: [plan.md, review.json, .terraform/ci/]
     when: always # a failed plan has a summary, too
 
-# This job checks out no code. Limit KILOLOCK_COMMENT_TOKEN to its environment.
 terraform-comment:
-  extends: .terraform-runner
+  extends: .terraform-api
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
       when: always
   needs: [terraform-plan]
-  allow_failure: true
   resource_group: terraform-comment-$CI_MERGE_REQUEST_IID
-  environment:
-    name: terraform-comment
-    action: prepare
-  variables:
-    GIT_STRATEGY: empty # needs GitLab Runner 17.3
-    MARKER: <!-- kilolock plan -->
   script:
+    - request=projects/$CI_MERGE_REQUEST_PROJECT_ID/merge_requests/$CI_MERGE_REQUEST_IID
+    - commit=${CI_MERGE_REQUEST_SOURCE_BRANCH_SHA:-$CI_COMMIT_SHA}
     - |
-      api() {
-        method=$1 path=$2
-        shift 2
-        curl --fail --silent --show-error --max-time 60 --header "Authorization: Bearer $KILOLOCK_COMMENT_TOKEN" \
-          --header "Content-Type: application/json" --request "$method" "$CI_API_V4_URL/$path" "$@"
-      }
-      give_up() {
-        echo "Cannot post the summary, which needs KILOLOCK_COMMENT_TOKEN with the scope api. Read the artifact plan.md."
-        exit 0
-      }
-      request=projects/$CI_MERGE_REQUEST_PROJECT_ID/merge_requests/$CI_MERGE_REQUEST_IID
-      commit=${CI_MERGE_REQUEST_SOURCE_BRANCH_SHA:-$CI_COMMIT_SHA}
-      user=$(api GET user) || give_up
-      api GET "$request" >request.json || give_up
-      if [ "$(jq -r .sha request.json)" != "$commit" ]; then
-        echo "The merge request has a newer commit, so this summary is not posted."
-        exit 0
-      fi
-      {
-        printf '%s\n\n' "$MARKER"
-        # GitLab would run a line that starts with a slash as a quick action.
-        sed 's|^/|\\/|' plan.md || echo '**The plan job failed.**'
-        printf '\nCommit %s, [log](%s)\n' "$commit" "$CI_PIPELINE_URL"
-      } | jq --raw-input --slurp '{body: .}' >comment.json
-
-      for page in $(seq 100); do
-        api GET "$request/notes?sort=asc&per_page=100&page=$page" >page.json || give_up
-        id=$(jq --argjson user "$user" 'first(.[] | select(.author.id == $user.id and (.body | startswith(env.MARKER))) | .id)' page.json)
-        if [ -n "$id" ] || [ "$(jq length page.json)" -lt 100 ]; then break; fi
-      done
-      if [ -n "$id" ]; then
-        api PUT "$request/notes/$id" --data @comment.json >/dev/null || give_up
+      if [ -e .terraform/ci/review-number ]; then
+        compose "$MARKER<!-- review $(cat .terraform/ci/review-number) --><!-- commit $commit -->"
       else
-        api POST "$request/notes" --data @comment.json >/dev/null || give_up
+        compose "$(printf '%s\n\n%s' "$MARKER" '**The plan job failed.** A merge would apply nothing.')"
+      fi
+    - find_plan_comment "$request"
+    # The comment is what the merge approves, so check this as late as possible.
+    - |
+      api GET "$request" >request.json || give_up
+      if [ "$(jq --arg commit "$commit" '.state == "opened" and .sha == $commit' request.json)" != true ]; then
+        echo "The merge request is closed or has a newer commit, so this plan is not posted."
+      elif [ -s comment.json ]; then
+        api PUT "$request/notes/$(jq .id comment.json)" --data @body.json >/dev/null || give_up
+      else
+        api POST "$request/notes" --data @body.json >/dev/null || give_up
       fi
 
-# Rules cannot read a job's result, so this job writes a child pipeline that has the apply only if
-# there are changes.
-terraform-review:
-  extends: .terraform-kl
-  rules: &merge
-    - if: ($CI_PIPELINE_SOURCE == "push" || $CI_PIPELINE_SOURCE == "web") && $CI_COMMIT_BRANCH == "main"
-  resource_group: terraform # wait for a running apply
-  variables:
-    APPLY_STAGE: *apply-stage
+# This job finds the review that may be applied. Without one, nothing is applied.
+terraform-find:
+  extends: .terraform-api
+  rules: &to-apply
+    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == "main"
+    - if: $CI_PIPELINE_SOURCE == "web" && $CI_COMMIT_BRANCH == "main" && $KILOLOCK_REVIEW
+  needs: []
   script:
+    - project=projects/$CI_PROJECT_ID
+    - touch .terraform/ci/was-to-apply
+    # Find the merged request. A merge into another branch approves nothing, even if its commit reaches main later.
     - |
-      set -f # the names of root modules and policies are not file patterns
-      selection= overrides= apply_overrides=
-      if [ "$CI_PIPELINE_SOURCE" = web ]; then
-        # The review file passes the selection to the apply.
-        for name in $KILOLOCK_ONLY; do selection="$selection -only=$name"; done
-        for name in $KILOLOCK_EXCLUDE; do selection="$selection -exclude=$name"; done
-        if [ "$KILOLOCK_ACCEPT_DELETIONS" = true ]; then overrides=-accept-deletions; fi
-        for name in $KILOLOCK_IGNORE_POLICIES; do overrides="$overrides -ignore-policy=$name"; done
-        apply_overrides=$overrides
-        if [ "$KILOLOCK_IGNORE_OTHER_STATES" = true ]; then apply_overrides="$overrides -ignore-other-states"; fi
+      review=$KILOLOCK_REVIEW number=
+      if [ "$CI_PIPELINE_SOURCE" = push ]; then
+        api GET "$project/repository/commits/$CI_COMMIT_SHA/merge_requests?per_page=100" >requests.json || give_up
+        number=$(jq 'first(.[] | select(.state == "merged" and .target_branch == "main")).iid' requests.json)
+        if [ -z "$number" ]; then
+          echo "Nothing is applied, because this commit has no merge request that was merged into main."
+          exit 0
+        fi
+        echo "$number" >.terraform/ci/merge-request
       fi
-      status=0
-      kl plan -recursive -changed -values -detailed-exitcode $selection $overrides -out review.json -summary plan.md || status=$?
-      if [ -n "$selection" ]; then
-        printf '\n**This run covers only some root modules:**\n\n    %s\n' "$selection" >>plan.md
+    # Read the review's number from its comment. Nobody has approved a comment that was written after the
+    # merge. The comment of an earlier commit remains if the last commit's pipeline was cancelled, or has not finished.
+    - |
+      if [ -n "$number" ]; then
+        api GET "$project/merge_requests/$number" >request.json || give_up
+        find_plan_comment "$project/merge_requests/$number"
+        review=$(jq -r --arg head "$(jq -r .sha request.json)" --argjson merged_at "$(jq .merged_at request.json)" '
+          select(.updated_at < $merged_at)
+          | .body | capture("\\A\(env.MARKER)<!-- review (?<number>[0-9]+) --><!-- commit \($head) -->").number' comment.json)
+        if [ -z "$review" ]; then
+          echo "Nothing is applied, because its merge request showed no successful plan of its last commit when it was merged."
+          exit 0
+        fi
       fi
-      if [ -n "$apply_overrides" ]; then
-        printf '\n**This run overrides checks:**\n\n    %s\n' "$apply_overrides" >>plan.md
+    # Download the review.
+    - |
+      case $review in *[!0-9]*)
+        echo "KILOLOCK_REVIEW must be a number. Start a pipeline without it to get one."
+        exit 1
+      esac
+      if api GET "$project/jobs/$review/artifacts/review.json" --output download.json; then
+        mv download.json .terraform/ci/approved.json
+      else
+        echo "Nothing is applied, because review $review cannot be downloaded. It may have expired, or its plan has failed."
       fi
-      case $status in 0) job=terraform-unchanged ;; 2) job=terraform-apply ;; *) exit 1 ;; esac
-      jq --null-input --arg job $job --arg overrides " $apply_overrides" '{
-        "include": "terraform.gitlab-ci.yml",
-        stages: [env.CI_JOB_STAGE, env.APPLY_STAGE],
-        ($job): {extends: ".\($job)", variables: {KILOLOCK_OVERRIDES: $overrides}}
-      }' >child.yml
-  artifacts:
-    paths: [plan.md, review.json, child.yml]
+  artifacts: &results
+    paths: [.terraform/ci/]
     when: always
 
-# It waits for the earlier stages, so a merge whose tests fail cannot be applied.
-terraform-deploy:
-  stage: *apply-stage
-  rules: *merge
-  inherit:
-    default: false
-  variables:
-    PARENT_PIPELINE_ID: $CI_PIPELINE_ID
-    GIT_DEPTH: "0" # in the child, a global value would override the job's
-  trigger:
-    include:
-      - artifact: child.yml
-        job: terraform-review
-    strategy: depend
-    forward:
-      pipeline_variables: true # the apply gets the same variables as the plan
-
-.terraform-unchanged: # a pipeline needs at least one job
-  extends: .terraform-runner
-  script:
-    - echo No changes.
-
-.terraform-apply:
+# It has no `needs`, so it waits for the earlier stages: a merge whose tests fail is not applied.
+terraform-apply:
   extends: .terraform-kl
   stage: *apply-stage
-  when: manual
-  allow_failure: false
+  rules: *to-apply
+  # when: manual # for a second approval
+  dependencies: [terraform-find]
+  # An apply that stops does not fail the pipeline, because a later merge may have done its work.
+  # terraform-review fails if something is left.
+  allow_failure:
+    exit_codes: 1
   timeout: 3h # also the lifetime of the identity token
   environment: production
   resource_group: terraform
-  needs:
-    - pipeline: $PARENT_PIPELINE_ID
-      job: terraform-review
   variables:
     KILOLOCK_RULE: gitlab-apply
     RUNNER_SCRIPT_TIMEOUT: 170m # leaves time for after_script
     RUNNER_AFTER_SCRIPT_TIMEOUT: 9m
-    # Any later commit outdates the approval, except in these paths. List only files that Terraform does not read.
-    KILOLOCK_HARMLESS: ":!*.md :!LICENSE"
   script:
+    - test -e .terraform/ci/approved.json || exit 0
+    # A retry takes the newest commit instead of its own, so that it restores no old code. Before
+    # GitLab 19.3, which added this variable, every job may be a retry.
     - |
-      set -f # git expands the patterns
-      git fetch origin main
-      if ! git diff --stat --exit-code HEAD FETCH_HEAD -- $KILOLOCK_HARMLESS; then
-        echo "This approval is outdated, because main has changed since the plan. Approve the newer pipeline, or start one by hand."
-        exit 1
+      if [ "$CI_JOB_RETRY_COUNT" != 0 ]; then
+        git fetch origin main
+        git checkout --quiet --detach FETCH_HEAD
       fi
-    - exec kl apply -recursive -lock-timeout=10m $KILOLOCK_OVERRIDES review.json
-  # A state that Terraform could not save would be deleted with the job's directory.
+    - *flags
+    - if [ "$CI_PIPELINE_SOURCE" = web ] && [ "$KILOLOCK_IGNORE_OTHER_STATES" = true ]; then flags="$flags -ignore-other-states"; fi
+    # With exec, kl gets the signal that cancels a job. It must be the last command of its script.
+    - exec kl apply -recursive -lock-timeout=10m $flags .terraform/ci/approved.json
   after_script:
+    - if [ "$CI_JOB_STATUS" = success ] && [ -e .terraform/ci/approved.json ]; then touch .terraform/ci/applied; fi
+    # A state that Terraform could not save would be deleted with the job's directory.
     - *home
     - *uv
     - |
-      if [ "$CI_JOB_STATUS" = failed ] && jq --exit-status 'any(.roots[]; .waiting)' review.json >/dev/null; then
-        echo "Some root modules were waiting for this apply. Start their second review: $CI_PROJECT_URL/-/pipelines/new?ref=main"
-      fi
-    - |
       unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
+      unfinished . || exit 0
+      touch .terraform/ci/needs-attention # after_script cannot fail this job, so terraform-review fails
       for pause in 0 30 60 120; do
         unfinished . || break
         sleep $pause
@@ -250,13 +302,97 @@ terraform-deploy:
         # Copy these files to private storage here. They have secrets, so never upload them as an artifact.
         find . -name errored.tfstate
         echo "The recovery failed. Before the next apply, release the locks, and import the created objects that the state lacks."
+      else
+        echo "The state was recovered. Before the next apply, run any kl unlock command that this log shows."
+      fi
+  artifacts: *results
+
+# This job plans what is left on main.
+terraform-review:
+  extends: .terraform-kl
+  stage: *apply-stage
+  rules:
+    - if: ($CI_PIPELINE_SOURCE == "push" || $CI_PIPELINE_SOURCE == "web") && $CI_COMMIT_BRANCH == "main"
+      when: always
+  needs:
+    - { job: terraform-find, optional: true }
+    - { job: terraform-apply, optional: true }
+  script:
+    - test ! -e .terraform/ci/applied || exit 0
+    # Plan the newest commit. A plan of this pipeline's commit would undo later merges.
+    - git fetch origin main
+    - git checkout --quiet --detach FETCH_HEAD
+    - *flags
+    - *plan
+    # Values that differ in every job are changes in every plan, and only -verify does not count
+    # them. It plans everything, so it runs only if .kl.toml lists such values.
+    - |
+      if [ -e .terraform/ci/was-to-apply ] && [ $result = changes ] && jq --exit-status 'any(.roots[]; .unbound_attributes)' review.json >/dev/null; then
+        if kl plan -recursive -changed -refresh -verify -detailed-exitcode $flags; then result=unchanged; fi
+      fi
+      echo $result >.terraform/ci/plan-result
+    # Offer the plan.
+    - |
+      if [ $result = changes ]; then
+        offer="To apply this plan, start a pipeline for main with the review $CI_JOB_ID in KILOLOCK_REVIEW"
+        if [ "$CI_PIPELINE_SOURCE" = web ]; then
+          printf '\n%s, and otherwise the same variables.\n' "$offer" | tee -a plan.md
+        else
+          echo "$offer." # terraform-result adds this to the plan
+        fi
+      fi
+    # Fail if the apply has left work for a person.
+    - |
+      if [ -e .terraform/ci/needs-attention ]; then
+        echo "The apply could not save its state. Read the log of terraform-apply before you apply anything."
+        exit 1
+      elif [ -e .terraform/ci/was-to-apply ] && [ $result = changes ]; then
+        echo "Changes are left on main."
         exit 1
       fi
+  artifacts:
+    paths: [plan.md, review.json, .terraform/ci/]
+    when: always
+
+terraform-result:
+  extends: .terraform-api
+  stage: *apply-stage
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "push" && $CI_COMMIT_BRANCH == "main"
+      when: always
+  needs: [terraform-find, terraform-apply, terraform-review]
+  allow_failure: true
+  script:
+    - test -e .terraform/ci/merge-request || exit 0
+    - commit=$CI_COMMIT_SHA
+    - plan=$(cat .terraform/ci/plan-result 2>/dev/null || true)
+    - |
+      outcome="**Not fully applied.**"
+      if [ -e .terraform/ci/needs-attention ]; then
+        outcome="**The apply job failed. Read its log before you apply anything.**"
+      elif [ -e .terraform/ci/applied ] || [ "$plan" = unchanged ]; then
+        outcome="**Applied.**"
+      fi
+    - |
+      if [ -e .terraform/ci/applied ]; then
+        next=
+        rm -f plan.md
+      elif [ "$plan" = unchanged ]; then
+        next="This pipeline did not finish an apply, but a new plan finds nothing to do on main."
+        rm -f plan.md # it has at most updates of unbound attributes
+      elif [ "$plan" = changes ]; then
+        next="This is left on main. To apply it, start a pipeline for main with the review $(cat .terraform/ci/review-number) in \`KILOLOCK_REVIEW\`."
+      else
+        next="The plan of main has failed. Merge a fix, or start a pipeline for a new plan, which can exclude a broken root module."
+      fi
+    - compose "$outcome $next"
+    - api POST "projects/$CI_PROJECT_ID/merge_requests/$(cat .terraform/ci/merge-request)/notes" --data @body.json >/dev/null || give_up
 
 terraform-refresh:
   extends: .terraform-kl
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_COMMIT_BRANCH == "main"
+  needs: []
   resource_group: terraform
   variables:
     KILOLOCK_RULE: gitlab-nightly
@@ -265,11 +401,13 @@ terraform-refresh:
     # To also find the AWS objects that no state manages, add -unmanaged.
     - exec kl refresh -recursive -lock-timeout=10m
 
+# This job fails while main is not applied.
 terraform-verify:
   extends: terraform-refresh
   needs: [terraform-refresh]
   script:
-    - exec kl plan -recursive -changed -verify -lock-timeout=10m
+    # To leave out a root module that always has changes, add -exclude=NAME.
+    - exec kl plan -recursive -changed -verify -detailed-exitcode -lock-timeout=10m
 
 # Until a plan has confirmed the provider settings, each merge request refreshes every object. Its
 # own token cannot store that.

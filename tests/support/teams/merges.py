@@ -30,8 +30,14 @@ def _script(job: str, name: str) -> str:
     return step["run"]
 
 
+_FLAGS = _script("plan", "Turn the inputs into flags")
+# The workflow's step succeeds even if its apply stops.
+_REQUIRE_APPLIED = 'grep -q applied=true "$GITHUB_OUTPUT"'
 # The scripts of the plan job and of the apply job.
-WORKFLOW = (_script("plan", "Plan"), _script("apply", "Apply"))
+WORKFLOW = (
+    f"({_FLAGS})\n{_script('plan', 'Plan')}",
+    f"({_FLAGS})\n{_script('apply', 'Apply')}{_REQUIRE_APPLIED}",
+)
 # Each step gets a shell of its own, which its `exec` replaces.
 NIGHTLY = "\n".join(
     f"({step['run']})"
