@@ -1,13 +1,11 @@
 """Run an example's github.yml as GitHub would, except for the installation of the tools."""
 
 import re
-import shutil
-from dataclasses import replace
-from functools import partial
+from graphlib import TopologicalSorter
 from pathlib import Path
 
-from tests.support.network.comment_api import REPOSITORY, TOKEN
-from tests.support.teams.pipelines import Job, Repository
+from tests.support.network.comment_api import REPOSITORY
+from tests.support.teams.pipelines import Repository, Run
 
 _OPERATORS = {"&&": " and ", "||": " or ", "!": " not "}
 
@@ -16,79 +14,95 @@ class GitHub(Repository):
     # The repository from which pull requests come.
     head_repository = REPOSITORY
 
-    def run(self, event, commit, ref="refs/heads/main", **inputs):
-        """Run the jobs that need no approval. The result can approve the apply."""
-        run = _Run(self, event, commit, ref, inputs)
-        if len(run.jobs) == 1:
-            return run.job(*run.jobs)
-        done = run.job("plan")
-        has_failed = bool(done.exit_code)
-        if run.starts(run.jobs["comment"], has_failed=has_failed):
-            comment = run.job("comment")
-            done = Job(done.exit_code or comment.exit_code, done.log + comment.log, done.summary)
-        if run.starts(run.jobs["apply"], has_failed=has_failed):
-            return replace(done, approve=partial(run.job, "apply"))
-        return done
+    def run(self, event, commit, ref="refs/heads/main", request=None, **inputs):
+        """Run all jobs. No environment has required reviewers."""
+        return _WorkflowRun(self, event, commit, ref, request, inputs).start()
 
 
-class _Run:
-    def __init__(self, repository, event, commit, ref, inputs):
-        self._repository, self._artifacts = repository, {}
+class _WorkflowRun:
+    def __init__(self, repository, event, commit, ref, request, inputs):
+        self._repository, self._request, self._attempt = repository, request, 0
+        self._artifact_ids = {}  # by name
         self._workflow = repository.workflow("github")
-        assert event in self._workflow[True]  # YAML 1.1 reads the key `on` as a Boolean
-        self.jobs = self._workflow["jobs"]
+        triggers = self._workflow[True]  # YAML 1.1 reads the key `on` as a Boolean
+        assert event in triggers
+        assert all(name in triggers[event]["inputs"] for name in inputs)
         self._claims = {"repository_id": 74, "event_name": event, "ref": ref, "sha": commit}
-        self._context = {f"inputs.{name}": value for name, value in inputs.items()}
-        self._context |= {
+        self._event = {f"inputs.{name}": value for name, value in inputs.items()}
+        self._event |= {
             "github.event_name": event,
+            "github.ref": ref,
             "github.repository": REPOSITORY,
-            "github.token": TOKEN,
         }
-        if event == "pull_request":
-            self._context |= {
-                "github.event.pull_request.number": "7",
+        if request:
+            self._event |= {
+                "github.event.pull_request.number": str(request.number),
                 "github.event.pull_request.head.sha": commit,
                 "github.event.pull_request.head.repo.full_name": repository.head_repository,
             }
 
-    def starts(self, step_or_job, *, has_failed):
+    def start(self):
+        self._attempt += 1
+        self._context = self._event | {"github.run_attempt": str(self._attempt)}
+        self._log = self._summary = ""
+        jobs, results = self._workflow["jobs"], {}
+        needs = {name: _as_list(job.get("needs", [])) for name, job in jobs.items()}
+        for name in TopologicalSorter(needs).static_order():
+            results[name] = "skipped"
+            has_failed = any(results[needed] != "success" for needed in needs[name])
+            if self._starts(jobs[name], has_failed=has_failed):
+                results[name] = self._job(name, jobs[name])
+            self._context[f"needs.{name}.result"] = results[name]
+        exit_code = int("failure" in results.values())
+        number = self._artifact_ids.get("review")
+        return Run(exit_code, self._log, self._summary, number, self.start)
+
+    def _starts(self, step_or_job, *, has_failed):
         condition = step_or_job.get("if", "'always'")
         if has_failed and "()" not in condition:  # success() is implied
             return False
         self._context["failure()"] = has_failed
         return self._evaluate(condition)
 
-    def job(self, name):
-        job, repository = self.jobs[name], self._repository
+    def _job(self, name, job):
+        repository = self._repository
         directory, temp = repository.new_directory(), repository.new_directory()
+        permissions = job.get("permissions", self._workflow["permissions"])
+        self._context = {k: v for k, v in self._context.items() if not k.startswith("steps.")}
         self._context["runner.temp"] = str(temp)
-        variables = self._variables(job, temp)
-        (temp / "step-summary").touch()
-        exit_code, log = 0, ""
+        self._context["github.token"] = repository.api.new_token(permissions)
+        variables = self._variables(job, permissions, temp)
+        has_failed = False
         for step in job["steps"]:
-            if not self.starts(step, has_failed=bool(exit_code)):
+            if not self._starts(step, has_failed=has_failed):
                 continue
             if "uses" in step:
                 self._action(step, directory)
             elif step["name"] != "Install kl":
-                env = variables | self._expand(step.get("env", {}))
-                done = repository.run_script("/bin/bash", step["run"], directory, env)
-                exit_code, log = exit_code or done.returncode, log + done.stdout
+                has_failed |= bool(self._script(step, directory, temp, variables))
                 variables |= _take_assignments(temp / "env")
-                for key, value in _take_assignments(temp / "output").items():
-                    self._context[f"steps.{step['id']}.outputs.{key}"] = value
         for key, value in self._expand(job.get("outputs", {})).items():
             self._context[f"needs.{name}.outputs.{key}"] = value
-        self._context[f"needs.{name}.result"] = "failure" if exit_code else "success"
-        return Job(exit_code, log, (temp / "step-summary").read_text())
+        return "failure" if has_failed else "success"
 
-    def _variables(self, job, temp):
+    def _script(self, step, directory, temp, variables):
+        assert "${{" not in step["run"], "an expression in a script would run users' text as code"
+        (temp / "step-summary").write_text("")  # each step has its own
+        env = variables | self._expand(step.get("env", {}))
+        done = self._repository.run_script("/bin/bash", step["run"], directory, env)
+        self._log += done.stdout
+        self._summary += (temp / "step-summary").read_text()
+        for key, value in _take_assignments(temp / "output").items():
+            self._context[f"steps.{step['id']}.outputs.{key}"] = value
+        return done.returncode
+
+    def _variables(self, job, permissions, temp):
         variables = self._expand(self._workflow["env"] | job.get("env", {}))
         claims = self._claims | {"actor": "ann", "run_id": temp.name}
         claims["workflow"] = self._workflow["name"]
         if "environment" in job:
             claims["environment"] = job["environment"]
-        if "id-token" in job.get("permissions", self._workflow["permissions"]):
+        if "id-token" in permissions:
             variables |= self._repository.issuer.github_env(**claims)
         return variables | {
             "HOME": str(temp),
@@ -99,20 +113,38 @@ class _Run:
             "GITHUB_API_URL": self._repository.api.url,
             "GITHUB_SERVER_URL": "https://github.example.com",
             "GITHUB_REPOSITORY": REPOSITORY,
-            "GITHUB_WORKFLOW_REF": f"{REPOSITORY}/.github/workflows/terraform.yml@refs/heads/main",
+            "GITHUB_EVENT_NAME": claims["event_name"],
+            "GITHUB_SHA": claims["sha"],
         }
 
     def _action(self, step, directory):
         action, inputs = step["uses"].partition("@")[0], self._expand(step["with"])
         if action == "actions/checkout":
-            self._repository.check_out(self._claims["sha"], directory)
-        elif action == "actions/upload-artifact" and Path(inputs["path"]).exists():
-            self._artifacts[inputs["name"]] = inputs["path"]
+            self._check_out(inputs.get("ref"), directory)
+        elif action == "actions/upload-artifact":
+            self._upload(step.get("id"), inputs)
         elif action == "actions/download-artifact":
-            is_required = not step.get("continue-on-error")
-            if is_required or inputs["name"] in self._artifacts:
-                Path(inputs["path"]).mkdir(exist_ok=True)
-                shutil.copy(self._artifacts[inputs["name"]], inputs["path"])
+            files = self._repository.api.artifacts[self._artifact_ids[inputs["name"]]]
+            for name, content in files.items():
+                Path(inputs["path"], name).write_bytes(content)
+
+    def _check_out(self, ref, directory):
+        self._repository.check_out(ref or self._claims["sha"], directory)
+        if self._request and not ref:  # a pull request's run gets the result of its merge
+            base = f"origin/{self._request.base}"
+            self._repository.git("-C", directory, "merge", "--quiet", "--no-edit", base)
+
+    def _upload(self, step_id, inputs):
+        api, paths = self._repository.api, map(Path, inputs["path"].splitlines())
+        files = {path.name: path.read_bytes() for path in paths if path.exists()}
+        if not files:
+            return
+        if inputs["name"] in self._artifact_ids:
+            assert inputs["overwrite"] == "True"
+            del api.artifacts[self._artifact_ids[inputs["name"]]]
+        number = self._artifact_ids[inputs["name"]] = next(api.ids)
+        api.artifacts[number] = files
+        self._context[f"steps.{step_id}.outputs.artifact-id"] = str(number)
 
     def _expand(self, values):
         def as_text(found):
@@ -131,8 +163,12 @@ class _Run:
                 return word
             return _OPERATORS.get(word) or repr(self._context.get(word, ""))
 
-        words = r"'[^']*'|&&|\|\||!(?!=)|[\w.]+(?:\(\))?"
+        words = r"'[^']*'|&&|\|\||!(?!=)|[\w.-]+(?:\(\))?"
         return eval(re.sub(words, as_python, expression))  # noqa: S307 - our own workflow
+
+
+def _as_list(value):
+    return [value] if isinstance(value, str) else value
 
 
 def _take_assignments(path):
