@@ -396,22 +396,25 @@ jobs:
           PLAN_JOB: ${{ needs.plan.result }}
         run: |
           source "$RUNNER_TEMP/api.sh"
-          trap 'echo "::error::Cannot post the plan, so a merge would not apply it. This job needs the permission pull-requests: write."' ERR
+          give_up() {
+            echo "::error::Cannot post the plan, so a merge would not apply it. This job needs the permission pull-requests: write."
+            exit 1
+          }
           if [ "$PLAN_JOB" = success ]; then
             body=$(compose "$MARKER<!-- review $REVIEW --><!-- commit $COMMIT -->")
           else
             body=$(compose "$MARKER"$'\n\n**The plan job failed.** A merge would apply nothing.')
           fi
-          id=$(plan_comment "$NUMBER" | jq .id)
+          id=$(plan_comment "$NUMBER" | jq .id) || give_up
 
           # The comment is what the merge approves, so check this as late as possible.
-          is_current=$(api GET "pulls/$NUMBER" | jq '.state == "open" and .head.sha == env.COMMIT')
+          is_current=$(api GET "pulls/$NUMBER" | jq '.state == "open" and .head.sha == env.COMMIT') || give_up
           if [ "$is_current" != true ]; then
             echo "The pull request is closed or has a newer commit, so this plan is not posted."
           elif [ -n "$id" ]; then
-            api PATCH "issues/comments/$id" --json @- <<<"$body" >/dev/null
+            api PATCH "issues/comments/$id" --json @- <<<"$body" >/dev/null || give_up
           else
-            api POST "issues/$NUMBER/comments" --json @- <<<"$body" >/dev/null
+            api POST "issues/$NUMBER/comments" --json @- <<<"$body" >/dev/null || give_up
           fi
 
       - name: Report the result of the merge
