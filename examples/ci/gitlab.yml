@@ -274,17 +274,26 @@ terraform-apply:
       fi
     - *flags
     - if [ "$CI_PIPELINE_SOURCE" = web ] && [ "$KILOLOCK_IGNORE_OTHER_STATES" = true ]; then flags="$flags -ignore-other-states"; fi
+    - touch .terraform/ci/started
     # With exec, kl gets the signal that cancels a job. It must be the last command of its script.
     - exec kl apply -recursive -lock-timeout=10m $flags .terraform/ci/approved.json
   after_script:
-    - if [ "$CI_JOB_STATUS" = success ] && [ -e .terraform/ci/approved.json ]; then touch .terraform/ci/applied; fi
+    # This script cannot change the job's result. So if a person must act, as after a failed sign-in, it
+    # leaves the file needs-attention, which fails terraform-review.
+    - |
+      mkdir -p .terraform/ci
+      if [ "$CI_JOB_STATUS" = success ] && [ -e .terraform/ci/started ]; then
+        touch .terraform/ci/applied
+      elif [ "$CI_JOB_STATUS" != success ] && [ ! -e .terraform/ci/started ]; then
+        touch .terraform/ci/needs-attention
+      fi
     # A state that Terraform could not save would be deleted with the job's directory.
     - *home
     - *uv
     - |
       unfinished() { test -n "$(find "$1" -name errored.tfstate -o -path '*/kl/run-*/apply_id')"; }
       unfinished . || exit 0
-      touch .terraform/ci/needs-attention # after_script cannot fail this job, so terraform-review fails
+      touch .terraform/ci/needs-attention
       for pause in 0 30 60 120; do
         unfinished . || break
         sleep $pause
@@ -344,7 +353,7 @@ terraform-review:
     # Fail if the apply has left work for a person.
     - |
       if [ -e .terraform/ci/needs-attention ]; then
-        echo "The apply could not save its state. Read the log of terraform-apply before you apply anything."
+        echo "terraform-apply has failed. Read its log before you apply anything."
         exit 1
       elif [ -e .terraform/ci/was-to-apply ] && [ $result = changes ]; then
         echo "Changes are left on main."
