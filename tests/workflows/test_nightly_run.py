@@ -79,4 +79,4 @@ def test_drift_fails_the_night(repository, tmp_path):
     (tmp_path / "lost").unlink()
     run = at_night(repository)
     assert run.exit_code == 1, run.log
-    assert 'local_file.note["lost"] will be created' in run.log
+    assert "Plan: 1 to add" in run.log

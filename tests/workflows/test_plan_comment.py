@@ -9,7 +9,6 @@ from tests.support.teams.stub_kl import arguments
 pytestmark = pytest.mark.slow
 
 
-@pytest.mark.quick
 def test_a_pull_request_has_one_comment_with_the_newest_summary(scripts):
     request = scripts.propose({"main.tf": "first plan"})
     scripts.push(request, {"main.tf": "second plan"})
