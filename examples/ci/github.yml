@@ -100,9 +100,14 @@ jobs:
         if: github.event_name == 'push'
         run: |
           source "$RUNNER_TEMP/api.sh"
-          # A merge into another branch approves nothing, even if its commit reaches main later.
-          api GET "commits/$GITHUB_SHA/pulls?per_page=100" |
-            jq 'first(.[] | select(.merged_at and (.base.ref // "main") == "main"))' >"$RUNNER_TEMP/merged.json"
+          # GitHub may need some time after a merge to link the commit to its pull request.
+          for pause in 0 5 15 40; do
+            sleep $pause
+            # A merge into another branch approves nothing, even if its commit reaches main later.
+            api GET "commits/$GITHUB_SHA/pulls?per_page=100" |
+              jq 'first(.[] | select(.merged_at and (.base.ref // "main") == "main"))' >"$RUNNER_TEMP/merged.json"
+            if [ -s "$RUNNER_TEMP/merged.json" ]; then break; fi
+          done
           number=$(jq .number "$RUNNER_TEMP/merged.json")
           test -n "$number" || echo "::notice::Nothing is applied, because this commit has no pull request that was merged into main."
           echo "number=$number" >>"$GITHUB_OUTPUT"

@@ -169,7 +169,8 @@ terraform-plan:
 terraform-comment:
   extends: .terraform-api
   rules:
-    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+    # A merge train runs after the approval, so it must not replace the plan that was approved.
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event" && $CI_MERGE_REQUEST_EVENT_TYPE != "merge_train"
       when: always
   needs: [terraform-plan]
   resource_group: terraform-comment-$CI_MERGE_REQUEST_IID
@@ -208,8 +209,12 @@ terraform-find:
     - |
       review=$KILOLOCK_REVIEW number=
       if [ "$CI_PIPELINE_SOURCE" = push ]; then
-        api GET "$project/repository/commits/$CI_COMMIT_SHA/merge_requests?per_page=100" >requests.json || give_up
-        number=$(jq 'first(.[] | select(.state == "merged" and .target_branch == "main")).iid' requests.json)
+        for pause in 0 5 15 40; do # GitLab marks the request as merged only after the push
+          sleep $pause
+          api GET "$project/repository/commits/$CI_COMMIT_SHA/merge_requests?per_page=100" >requests.json || give_up
+          number=$(jq 'first(.[] | select(.state == "merged" and .target_branch == "main")).iid' requests.json)
+          if [ -n "$number" ]; then break; fi
+        done
         if [ -z "$number" ]; then
           echo "Nothing is applied, because this commit has no merge request that was merged into main."
           exit 0

@@ -82,6 +82,22 @@ def test_a_comment_that_loses_the_race_with_the_merge_approves_nothing(scripts):
     assert_not_applied(scripts, scripts.run("push", request.commits[0]))
 
 
+@pytest.mark.parametrize("platform", [GitLab])
+def test_a_merge_train_does_not_replace_the_approved_plan(scripts):
+    request = scripts.propose({"main.tf": "shown"})
+    approved = dict(request.comments[0])
+    scripts.event_type = "merge_train"
+    assert scripts.plan(request).exit_code == 0
+    assert request.comments == [approved]
+
+
+def test_a_merge_waits_until_the_platform_knows_its_pull_request(scripts):
+    request = scripts.propose({"main.tf": "shown"})
+    scripts.api.lagging_lookups = 2
+    assert scripts.land(request).exit_code == 0
+    assert applied(scripts) == "shown"
+
+
 def test_a_merge_into_another_branch_approves_nothing(scripts):
     scripts.git("branch", "staging")
     commit = scripts.merge(scripts.propose({"main.tf": "for staging"}, base="staging"))

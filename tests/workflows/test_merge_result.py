@@ -84,7 +84,6 @@ def test_a_result_that_cannot_be_posted_fails_no_run(scripts):
 @pytest.mark.parametrize("signal", ["INT", "TERM"])
 def test_the_signal_that_cancels_the_apply_reaches_kl(scripts, signal):
     """The step must also wait for kl, or the recovery would miss the file."""
-    scripts.stub("sleep", "")
     on_signal = f"echo kl got {signal}; touch errored.tfstate; exit 1"
     before_apply(scripts, f"trap '{on_signal}' {signal}; kill -{signal} $PPID; while :; do :; done")
     run = scripts.land(scripts.propose({"main.tf": "shown"}))
@@ -93,7 +92,6 @@ def test_the_signal_that_cancels_the_apply_reaches_kl(scripts, signal):
 
 
 def test_a_failed_recovery_is_red_although_nothing_is_left(scripts):
-    scripts.stub("sleep", "")
     before_apply(scripts, 'touch "a b/errored.tfstate"; exit 1')
     request = scripts.propose({"a b/main.tf": "", "c/main.tf": ""})
     run = scripts.land(request)
@@ -124,7 +122,6 @@ def test_a_workflow_recovers_a_state_that_was_not_saved(server, repository, is_d
     repository.commit("resource {", "broken/main.tf")
     repository.commit(resource("a", "a1"), "app/main.tf")
     review = repository.by_hand(exclude="broken")
-    repository.stub("sleep", "")
 
     run = repository.apply_offer(review.summary, exclude="broken")
     assert "saved errored.tfstate" in run.log, run.log

@@ -68,6 +68,8 @@ class CommentApi(HTTPServer):
         self.credentials = set()  # the Authorization headers that it has received
         # Called when a request to write a comment arrives, so that a test can get ahead of it.
         self.before_write = lambda: None
+        # How many more lookups of a commit's pull requests find none, as just after a merge.
+        self.lagging_lookups = 0
         self._permissions = {}
 
     def now(self):
@@ -150,6 +152,9 @@ class CommentApi(HTTPServer):
         raise RefusalError(404)
 
     def _requests_of(self, commit):
+        if self.lagging_lookups:
+            self.lagging_lookups -= 1
+            return []
         return [request for request in self.pull_requests.values() if commit in request.commits]
 
     def _update_comment(self, number, text):

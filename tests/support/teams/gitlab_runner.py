@@ -12,6 +12,8 @@ _STAGES = ["test", "deploy"]
 class GitLab(Repository):
     # GitLab before 19.3 lacks CI_JOB_RETRY_COUNT.
     counts_retries = True
+    # The kind of a merge request's pipeline.
+    event_type = "detached"
 
     def run(self, event, commit, ref="refs/heads/main", request=None, **inputs):
         """Run the jobs of a pipeline. A rerun retries them all."""
@@ -30,6 +32,7 @@ class _Pipeline:
         self._globals |= {
             "CI_API_V4_URL": repository.api.url,
             "CI_COMMIT_SHA": commit,
+            "CI_MERGE_REQUEST_EVENT_TYPE": repository.event_type if request else "",
             "CI_PIPELINE_SOURCE": source,
             "CI_PROJECT_ID": "20",
         }

@@ -58,6 +58,7 @@ class Repository:
         # Programs in this directory replace the real ones in every job.
         self.stubs = parent / "stubs"
         self.stubs.mkdir()
+        self.stub("sleep", "")  # the workflows pause between their retries
         self.git("init", "--initial-branch=main")
         (self.origin / "backend.tf").write_text(self.backend())
 
