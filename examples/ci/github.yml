@@ -9,7 +9,7 @@
 #   A run by hand:     plan; with a review's number: find, apply, plan (unless all was applied)
 #   The nightly run:   plan
 name: Terraform
-# Whoever approves an apply by number sees its overrides here.
+# Whoever approves an apply by number sees its inputs here.
 run-name: >-
   ${{ inputs.review && format('Apply review {0} (accept deletions: {1}, ignore other states: {2}, ignore policies: {3})',
   inputs.review, inputs.accept_deletions, inputs.ignore_other_states, inputs.ignore_policies || 'none') || '' }}
@@ -141,8 +141,9 @@ jobs:
             exit 1
           fi
           cd "$RUNNER_TEMP"
-          if api GET "actions/artifacts/$REVIEW/zip" --output review.zip && unzip -q review.zip review.json; then
+          if api GET "actions/artifacts/$REVIEW/zip" --output review.zip && unzip -q review.zip review.json plan.md; then
             echo found=true >>"$GITHUB_OUTPUT"
+            cat plan.md >>"$GITHUB_STEP_SUMMARY" # for a second approval
           else
             echo "::warning::Nothing is applied, because review $REVIEW cannot be downloaded. It may have expired, or its plan has failed."
           fi
@@ -243,6 +244,9 @@ jobs:
           done
           echo "applied=$applied" >>"$GITHUB_OUTPUT"
 
+          # A failure of Terraform always fails this job. After a failed rollout, the next plan can be empty.
+          if grep --quiet '^### Apply: .*; more may have changed' "$GITHUB_STEP_SUMMARY"; then exit 1; fi
+
       # A state that Terraform could not save would be deleted with the runner.
       - name: Recover
         if: steps.apply.outputs.applied == 'false' || failure() || cancelled()
@@ -277,7 +281,7 @@ jobs:
       RULE: github-${{ github.event_name }}
     outputs:
       # "changes", "unchanged", or empty if the plan has failed
-      result: ${{ steps.unbound.outputs.result || steps.plan.outputs.result }}
+      result: ${{ steps.plan.outputs.result }}
       artifact: ${{ steps.upload.outputs.artifact-id }}
     steps:
       - name: Refuse a fork
@@ -329,19 +333,8 @@ jobs:
           overwrite: true
           if-no-files-found: ignore
 
-      # Values that differ in every job are changes in every plan, and only -verify does not count
-      # them. It plans everything, so it runs only if .kl.toml lists such values.
-      - name: Disregard the updates of unbound attributes
-        id: unbound
-        if: needs.find.result != 'skipped' && steps.plan.outputs.result == 'changes'
-        run: |
-          jq --exit-status 'any(.roots[]; .unbound_attributes)' "$RUNNER_TEMP/review.json" >/dev/null || exit 0
-          mapfile -t flags <"$RUNNER_TEMP/flags"
-          if kl plan -recursive -changed -refresh -verify -detailed-exitcode "${flags[@]}"; then
-            echo result=unchanged >>"$GITHUB_OUTPUT"
-          fi
       - name: Offer the plan, and fail if an apply has left it
-        if: github.ref == 'refs/heads/main' && steps.plan.outputs.result == 'changes' && steps.unbound.outputs.result != 'unchanged'
+        if: github.ref == 'refs/heads/main' && steps.plan.outputs.result == 'changes'
         env:
           REVIEW: ${{ steps.upload.outputs.artifact-id }}
           WAS_TO_APPLY: ${{ needs.find.result != 'skipped' }}
@@ -430,7 +423,7 @@ jobs:
         run: |
           source "$RUNNER_TEMP/api.sh"
           COMMIT=$GITHUB_SHA
-          outcome="**Not fully applied.**"
+          outcome="**Not fully applied.** The log has the reason."
           if [ "$APPLY_JOB" = failure ] || [ "$APPLY_JOB" = cancelled ]; then
             outcome="**The apply job failed. Read its log before you apply anything.**"
           elif [ "$APPLIED" = true ] || [ "$PLAN" = unchanged ]; then
@@ -441,9 +434,9 @@ jobs:
             next=
           elif [ "$PLAN" = unchanged ]; then
             next="This run did not finish an apply, but a new plan finds nothing to do on main."
-            rm -f "$RUNNER_TEMP/plan.md" # it has at most updates of unbound attributes
+            rm -f "$RUNNER_TEMP/plan.md"
           elif [ "$PLAN" = changes ] && [ -n "$REVIEW" ]; then
-            next="This is left on main. To apply it, run the workflow with the review $REVIEW."
+            next="These changes on main are not applied. To apply them, run the workflow with the review $REVIEW."
           else
             next="The plan of main has failed. Merge a fix, or run the workflow for a new plan, which can exclude a broken root module."
           fi

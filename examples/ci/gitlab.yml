@@ -281,7 +281,7 @@ terraform-apply:
     - if [ "$CI_PIPELINE_SOURCE" = web ] && [ "$KILOLOCK_IGNORE_OTHER_STATES" = true ]; then flags="$flags -ignore-other-states"; fi
     - touch .terraform/ci/started
     # With exec, kl gets the signal that cancels a job. It must be the last command of its script.
-    - exec kl apply -recursive -lock-timeout=10m $flags .terraform/ci/approved.json
+    - exec kl apply -recursive -lock-timeout=10m $flags -summary .terraform/applied.md .terraform/ci/approved.json
   after_script:
     # This script cannot change the job's result. So if a person must act, as after a failed sign-in, it
     # leaves the file needs-attention, which fails terraform-review.
@@ -291,6 +291,8 @@ terraform-apply:
         touch .terraform/ci/applied
       elif [ "$CI_JOB_STATUS" != success ] && [ ! -e .terraform/ci/started ]; then
         touch .terraform/ci/needs-attention
+      elif grep -qs '^### Apply: .*; more may have changed' .terraform/applied.md; then
+        touch .terraform/ci/needs-attention # Terraform has failed; after a failed rollout, the next plan can be empty
       fi
     # A state that Terraform could not save would be deleted with the job's directory.
     - *home
@@ -338,13 +340,7 @@ terraform-review:
     - git checkout --quiet --detach FETCH_HEAD
     - *flags
     - *plan
-    # Values that differ in every job are changes in every plan, and only -verify does not count
-    # them. It plans everything, so it runs only if .kl.toml lists such values.
-    - |
-      if [ -e .terraform/ci/was-to-apply ] && [ $result = changes ] && jq --exit-status 'any(.roots[]; .unbound_attributes)' review.json >/dev/null; then
-        if kl plan -recursive -changed -refresh -verify -detailed-exitcode $flags; then result=unchanged; fi
-      fi
-      echo $result >.terraform/ci/plan-result
+    - echo $result >.terraform/ci/plan-result
     # Offer the plan.
     - |
       if [ $result = changes ]; then
@@ -381,7 +377,7 @@ terraform-result:
     - commit=$CI_COMMIT_SHA
     - plan=$(cat .terraform/ci/plan-result 2>/dev/null || true)
     - |
-      outcome="**Not fully applied.**"
+      outcome="**Not fully applied.** The log has the reason."
       if [ -e .terraform/ci/needs-attention ]; then
         outcome="**The apply job failed. Read its log before you apply anything.**"
       elif [ -e .terraform/ci/applied ] || [ "$plan" = unchanged ]; then
@@ -393,9 +389,9 @@ terraform-result:
         rm -f plan.md
       elif [ "$plan" = unchanged ]; then
         next="This pipeline did not finish an apply, but a new plan finds nothing to do on main."
-        rm -f plan.md # it has at most updates of unbound attributes
+        rm -f plan.md
       elif [ "$plan" = changes ]; then
-        next="This is left on main. To apply it, start a pipeline for main with the review $(cat .terraform/ci/review-number) in \`KILOLOCK_REVIEW\`."
+        next="These changes on main are not applied. To apply them, start a pipeline for main with the review $(cat .terraform/ci/review-number) in \`KILOLOCK_REVIEW\`."
       else
         next="The plan of main has failed. Merge a fix, or start a pipeline for a new plan, which can exclude a broken root module."
       fi

@@ -38,7 +38,9 @@ def test_a_late_run_that_stops_is_green_if_a_later_merge_has_done_its_work(scrip
     assert_nothing_is_left(scripts.run("push", late), request)
 
 
-def test_updates_of_unbound_attributes_are_not_left(repository):
+@pytest.mark.costly
+def test_an_unapplied_update_of_an_unbound_attribute_is_offered(repository):
+    """It may be an image's tag, and the nightly job does not report it."""
     repository.variables["TF_VAR_job"] = "first"
     request = repository.propose(
         {
@@ -49,10 +51,19 @@ def test_updates_of_unbound_attributes_are_not_left(repository):
     assert repository.land(request).exit_code == 0
     repository.variables["TF_VAR_job"] = "second"
     request = repository.open({"README.md": "a note"})
-    assert_nothing_is_left(repository.land(request), request)
+    assert repository.land(request).exit_code == 1
+    assert repository.apply_offer(request.last_comment).exit_code == 0
 
-    run = repository.run("push", repository.commit(resource("b", "b1"), "b.tf"))
-    assert run.exit_code == 1, run.log
+
+def test_a_failed_apply_is_red_although_the_next_plan_is_empty(repository):
+    """A provider stores an update, and then fails while it waits for the rollout."""
+    real = shutil.which("terraform")
+    repository.stub("terraform", f'{real} "$@" || exit; case " $* " in *" apply "*) exit 1 ;; esac')
+    request = repository.propose({"main.tf": resource("a", "a1")})
+    run = repository.land(request)
+    assert run.exit_code == 1
+    assert request.last_comment.startswith("**The apply job failed.")
+    assert "a new plan finds nothing to do" in request.last_comment
 
 
 def test_a_first_attempt_applies_its_own_commit_and_a_rerun_the_newest(scripts):

@@ -68,7 +68,7 @@ def exit_code(
     statuses = {outcome.status for outcome in outcomes.values()}
     if any(status.is_failure for status in statuses) or Status.NOT_RUN in statuses:
         return EXIT_FAILED
-    # A pipeline applies a review file only after this status.
+    # A pipeline may apply a review file only after this status.
     if has_review and any(outcome.has_outdated_settings for outcome in outcomes.values()):
         return CHANGES
     if verifies:
