@@ -438,7 +438,7 @@ jobs:
           elif [ "$PLAN" = changes ] && [ -n "$REVIEW" ]; then
             next="These changes on main are not applied. To apply them, run the workflow with the review $REVIEW."
           else
-            next="The plan of main has failed. Merge a fix, or run the workflow for a new plan, which can exclude a broken root module."
+            next="The plan of main has failed. Merge a fix, or run the workflow for a new plan, which can exclude a broken root module, or ignore a policy."
           fi
 
           compose "$outcome $next" | api POST "issues/$NUMBER/comments" --json @- >/dev/null ||

@@ -393,7 +393,7 @@ terraform-result:
       elif [ "$plan" = changes ]; then
         next="These changes on main are not applied. To apply them, start a pipeline for main with the review $(cat .terraform/ci/review-number) in \`KILOLOCK_REVIEW\`."
       else
-        next="The plan of main has failed. Merge a fix, or start a pipeline for a new plan, which can exclude a broken root module."
+        next="The plan of main has failed. Merge a fix, or start a pipeline for a new plan, which can exclude a broken root module, or ignore a policy."
       fi
     - compose "$outcome $next"
     - api POST "projects/$CI_PROJECT_ID/merge_requests/$(cat .terraform/ci/merge-request)/notes" --data @body.json >/dev/null || give_up

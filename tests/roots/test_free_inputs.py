@@ -45,8 +45,8 @@ R "queue" {
 R "secret" { input = "${var.pin} ${data.local_sensitive_file.tag.content}" }
 R "unknown" {
   input = jsonencode([
-    T.queue.id, data.local_file.late.content, file(trim("../feed", " ")), fileset("..", "f*"),
-    templatefile("../template", {}), plantimestamp(),
+    T.queue.id, data.local_file.late.content, file(trim("../feed", " ")),
+    fileset(trim("..", " "), "f*"), templatefile("../template", {}), plantimestamp(),
   ])
 }
 R "shown" { input = file(trim("../template", " ")) }
@@ -103,7 +103,7 @@ def test_the_summary_names_each_input_that_is_not_bound(repository):
         "calls in file:../template": "not evaluated",
         "data.local_file.late": "read during the apply",
         'file(trim("../feed", " ")) in terraform_data.unknown': "not evaluated",
-        'fileset("..", "f*") in terraform_data.unknown': "not evaluated",
+        'fileset(trim("..", " "), "f*") in terraform_data.unknown': "not evaluated",
         "plantimestamp()": "not evaluated",
         "var.session": "ephemeral",
     }

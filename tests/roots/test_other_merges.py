@@ -199,7 +199,8 @@ def test_the_condition_of_an_action_is_bound(repository):
     assert "ones: data.terraform_remote_state.net.outputs.migrate;" in stop(repository)
 
 
-def test_a_free_input_needs_the_reviewed_commit(repository):
+@pytest.mark.costly
+def test_the_result_of_fileset_is_bound(repository):
     repository.root("app", beside_unknown('fileset("..", "admins/*")'))
     repository.write("admins/ann", "")
     commit(repository)
@@ -207,9 +208,23 @@ def test_a_free_input_needs_the_reviewed_commit(repository):
 
     repository.write("admins/guest", "")
     commit(repository)
+    assert 'ones: fileset("..", "admins/*") in terraform_data.mine;' in stop(repository)
+    (repository.top / "admins/guest").rename(repository.top / "README.md")
+    commit(repository)
+    assert repository.kl(APPLY).results == {"app": "applied"}
+
+
+def test_a_free_input_needs_the_reviewed_commit(repository):
+    repository.root("app", beside_unknown('file(trim("../admins", " "))'))
+    repository.write("admins", "ann")
+    commit(repository)
+    repository.plan(PLAN)
+
+    repository.write("admins", "ann, guest")
+    commit(repository)
     assert stop(repository) == (
         "the repository has changed since the review, which does not bind these inputs:"
-        ' fileset("..", "admins/*") in terraform_data.mine; review again'
+        ' file(trim("../admins", " ")) in terraform_data.mine; review again'
     )
     repository.plan(PLAN)
     shell(repository.top, "git -c user.name=b -c user.email=b@example.com commit -q --amend -m b")

@@ -351,6 +351,7 @@ def _lost_state_warning(address: StateUrl, directory: str) -> str:
     abandon = "use kl state rm" if address.slice else f"run: kl delete {address.state}"
     return as_warning(
         f"the state {address} has no root module in this checkout; it was in {directory}. Its"
-        " resources are not destroyed. To destroy them, restore the root module and run"
-        f" kl apply -destroy there. To leave them unmanaged, {abandon}"
+        " resources are not destroyed. To destroy them, restore the root module, and either run"
+        " kl apply -destroy there, or apply it with only its backend and provider blocks. To leave"
+        f" them unmanaged, {abandon}"
     )

@@ -110,6 +110,9 @@ class _FreeInputs:
             yield read.name, Reason.UNKNOWN_SYNTAX
         elif isinstance(read, Untraced):
             yield read.name, Reason.EPHEMERAL if read.is_ephemeral else Reason.NOT_EVALUATED
+        elif isinstance(read, FileRead) and read.function == "fileset":
+            if not self._inputs.of_plan.listing_of(read):
+                yield self._name_of(read), Reason.NOT_EVALUATED
         elif isinstance(read, FileRead):
             yield from self._of_file(read)
         elif read.node in self._inputs.of_plan.deferred:

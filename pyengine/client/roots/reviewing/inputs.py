@@ -94,7 +94,7 @@ class PlanInputs:
         if isinstance(read, Untraced):
             return {}
         if isinstance(read, FileRead):
-            return self._contents(read)
+            return self.listing_of(read) if read.function == "fileset" else self._contents(read)
         if read.node.kind == "var" and not read.node.module:
             return {read.node.key: self._variable(read.node)}
         if read.node.kind == "data" and read.node not in self.deferred:
@@ -121,10 +121,23 @@ class PlanInputs:
             return None
         return [literal_path(self._configuration, module, path) for path in paths]
 
+    def listing_of(self, read: FileRead) -> dict[str, Input]:
+        """Return the input for a call of `fileset`, or none if kl cannot list its files.
+
+        It has the results of all such calls in the same item.
+        """
+        names = []
+        for item in self._configuration.items(read.item):
+            listings = self._computed_paths.listings(read.item, item)
+            if listings is None:
+                return {}
+            names += [listing.names for listing in listings]
+        return {self.name_of(read): Input(names)} if names else {}
+
     def _find_paths(self, read: FileRead) -> list[str] | None:
         if read.is_literal:
             return [read.pattern]
-        if read.function == "fileset" or not read.expression:
+        if not read.expression:
             return None
         term = terms.parse(f"({read.expression}\n)")
         paths = self._computed_paths.of_term(read.item, term)
