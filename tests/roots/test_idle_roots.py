@@ -4,7 +4,8 @@ import pytest
 
 from tests.support.clouds.disk import App, item
 from tests.support.modules.scoped_plans import install_providers
-from tests.support.teams.monorepo import git_module
+from tests.support.modules.terraform import Terraform, programs
+from tests.support.teams.monorepo import Monorepo, git_module
 from tests.support.teams.reviewed_values import APPLY, PLAN
 
 pytestmark = pytest.mark.slow
@@ -15,6 +16,22 @@ check "feed" {
   assert {
     condition     = data.local_file.feed.content != ""
     error_message = "The feed is empty."
+  }
+}
+"""
+ENCRYPTION = """
+terraform {
+  encryption {
+    key_provider "pbkdf2" "key" {
+      passphrase = "a long made-up passphrase"
+      iterations = 200000
+    }
+    method "aes_gcm" "new" { keys = key_provider.pbkdf2.key }
+    method "unencrypted" "old" {}
+    state {
+      method = method.aes_gcm.new
+      fallback { method = method.unencrypted.old }
+    }
   }
 }
 """
@@ -111,6 +128,30 @@ def test_a_reviewed_setting_binds_the_files_of_its_root(repository):
     repository.plan(PLAN)
     repository.write("app/notes.tf", "# another merge")
     assert "ones: notes.tf (new);" in repository.kl(APPLY, 1).table["app"][1]
+
+
+@pytest.mark.costly
+@pytest.mark.skipif("tofu" not in programs(), reason="tofu is not on PATH")
+def test_an_encrypted_root_is_idle_only_without_a_fallback(tmp_path, backend, service):
+    tofu = Terraform(tmp_path.resolve(), programs()["tofu"])
+    repository = Monorepo(tofu, backend.server.url, backend.name)
+    repository.root("app", 'R "a" {}')
+    repository.apply()
+    repository.write("app/encryption.tf", ENCRYPTION)
+    repository.plan(PLAN)
+    repository.write("app/notes.tf", "# another merge")
+    assert repository.kl(APPLY, 1).results == {"app": "stopped"}
+
+    repository.plan(f"{PLAN} -detailed-exitcode", 2)
+    repository.kl(APPLY)
+    encrypted = stored(service, repository, "app").json()
+    assert "encrypted_data" in encrypted
+
+    repository.edit("app/encryption.tf", "fallback { method = method.unencrypted.old }", "")
+    repository.plan(f"{PLAN} -detailed-exitcode")
+    repository.write("app/notes.tf", "# a third merge")
+    repository.kl(APPLY)
+    assert stored(service, repository, "app").json() == encrypted
 
 
 @pytest.mark.costly

@@ -46,6 +46,7 @@ def test_only_other_changes_count(applied):
         ("shop", "store"),
         ("value = var.job", 'value = "${var.job} edited"'),
         ('output "name"', 'R "c" {}\noutput "name"'),
+        ("value = var.job }", 'value = local.job }\nlocals { job = "${var.job} edited" }'),
         ('output "job"', 'output "run"'),
     ],
 )

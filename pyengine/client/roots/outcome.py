@@ -84,7 +84,8 @@ class RootOutcome:
     # or "preview" for a plan against the planned outputs of upstream roots, which is never applied.
     plan: str | None = None
     changes: list[ChangeRecord] = field(default_factory=list)
-    # An apply must store a setting such as `create_before_destroy`, even without changes.
+    # An apply must store a setting such as `create_before_destroy`, or a new key of the state's
+    # encryption, even without changes.
     has_outdated_settings: bool = False
     # With -verify: all its changes differ in every job (reviewing/unbound_updates.py).
     has_only_unbound_updates: bool = False

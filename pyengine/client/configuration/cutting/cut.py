@@ -280,6 +280,14 @@ def find_encryption(configuration: Configuration) -> str | None:
     return None
 
 
+def is_changing_encryption(configuration: Configuration) -> bool:
+    """Return whether the state's encryption may have a `fallback`, as while it gets another key."""
+    if find_encryption(configuration) is None:
+        return False
+    texts = [text for _, text in configuration.module("").texts_of("terraform.encryption")]
+    return any(b"fallback" in text for text in [*texts, os.environb.get(b"TF_ENCRYPTION", b"")])
+
+
 def _refuse_unsafe(configuration: Configuration, keep: set[Node], scope: Scope) -> None:
     """Raise FallbackError for a construct that a cut plan could get wrong."""
     if reason := find_encryption(configuration):

@@ -102,7 +102,8 @@ def _follows_unbound(module: RootModule, plan: Plan, output: PlannedChange) -> b
     value = read_body(module.configuration, output.node)["value"]
     while isinstance(value, terms.Step):
         value = value.base
-    if not isinstance(value, terms.Name):
+    # A local value or a module's output may stand for any expression.
+    if not isinstance(value, terms.Name) or value.name in ("local", "module"):
         return False
 
     for read in ValueFlow(module.configuration).reads(output.node, Part(("value",))):

@@ -10,6 +10,7 @@ import os
 from typing import Final
 
 from pyengine.client.applying.diagnosis import Diagnosis
+from pyengine.client.configuration.cutting.cut import is_changing_encryption
 from pyengine.client.conflicts.links import Link
 from pyengine.client.notices import RoutineNotice, as_warning
 from pyengine.client.planning.changed.strategy import ChangedScope
@@ -110,7 +111,9 @@ def outcome_of(module: RootModule, last: Round, kind: str, links: list[Link]) ->
     changes = change_records.records_of(last.plan)
     status = Status.CHANGED if last.has_changes else Status.UNCHANGED
     outcome = RootOutcome(status, change_records.describe(changes), kind, changes)
-    outcome.has_outdated_settings = bool(last.outdated)
+    outcome.has_outdated_settings = bool(last.outdated) or is_changing_encryption(
+        module.configuration
+    )
     outcome.outputs = changed_outputs(module, last)
     outcome.rebuilt_outputs = find_rebuilt_outputs(module, last.plan)
     outcome.effects = Effects.of(last.plan, links)
