@@ -47,7 +47,8 @@ def reader(tmp_path: Path, server: Server) -> Iterator[Reader]:
 
 
 def test_every_page_with_commands_has_a_test() -> None:
-    tests = "".join(path.read_text("utf-8") for path in Path(__file__).parent.glob("test_docs*.py"))
+    files = [*Path(__file__).parent.glob("test_docs*.py"), ROOT / "tests/support/teams/guides.py"]
+    tests = "".join(path.read_text("utf-8") for path in files)
     for name, page in PAGES.items():
         if {block.kind for block in blocks(page)} - {"text", "left out"}:
             assert re.search(rf'reader\.read\(\s*"{name}"', tests), name
