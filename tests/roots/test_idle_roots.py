@@ -75,7 +75,7 @@ def test_an_idle_root_stops_if_its_plan_has_changes(reviewed, service):
         " review again"
     )
     assert "(1 to create), and it is not in the review" in done.table["dns"][1]
-    assert "a2" not in stored(service, reviewed, "net").text
+    assert '"a2"' not in stored(service, reviewed, "net").text
     assert stored(service, reviewed, "dns").status_code == 404
 
     reviewed.plan(PLAN)
@@ -88,7 +88,7 @@ def test_a_checkout_without_an_applied_root_edit_does_not_undo_it(reviewed, serv
     reviewed.apply("-only net")
     reviewed.edit("net/main.tf", "a2", "a1")
     assert reviewed.kl(APPLY, 1).results == {"net": "stopped", "app": "not run"}
-    assert "a2" in stored(service, reviewed, "net").text
+    assert '"a2"' in stored(service, reviewed, "net").text
 
 
 @pytest.mark.costly
